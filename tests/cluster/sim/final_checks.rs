@@ -10,7 +10,7 @@ use tickwire_pubsub::{MemberState, Members as _, NodeId};
 use crate::{
     node::Node,
     watcher::{bid, lobby},
-    world::{World, is_older},
+    world::World,
 };
 
 impl World {
@@ -102,7 +102,7 @@ fn check_members(node: &Node, nodes: &[Arc<Node>]) {
     assert_eq!(seen, running, "wrong members in the view of {}", node.id);
 }
 
-/// The owner of a symbol and its replica nodes know which other nodes follow it. Of the rest, only nodes of an older version do.
+/// The owner of a symbol and its replica nodes know which other nodes follow it. The rest do not.
 fn check_interest(node: &Node, nodes: &[Arc<Node>]) {
     assert_eq!(node.pubsub.backlog_sizes(), [], "{} still has a backlog", node.id);
     let known: BTreeSet<(String, NodeId)> = node
@@ -114,9 +114,7 @@ fn check_interest(node: &Node, nodes: &[Arc<Node>]) {
     let view = node.members.view();
     let is_told = |symbol: &Symbol| {
         let owner = view.preferred_owner(symbol.as_str()).unwrap();
-        is_older(&node.id)
-            || *owner == node.id
-            || view.replica_nodes(symbol.as_str(), owner).any(|replica_node| *replica_node == node.id)
+        *owner == node.id || view.replica_nodes(symbol.as_str(), owner).any(|replica_node| *replica_node == node.id)
     };
     let topics = World::symbols().into_iter().filter(is_told).map(|symbol| symbol.ticker_topic());
     let expected = topics.flat_map(|topic| {

@@ -133,8 +133,6 @@ fn simulator_finds_each_mutation_of_batches() {
     let found: &[Found<_>] = &[
         (BatchMutation::OldRecipientsKept, rolling_restart, 0, "shows an old value"),
         (BatchMutation::GapIgnored, rolling_restart, 7, "lost updates"),
-        (BatchMutation::SentToOlderNode, rolling_restart, 4, "shows an old value"),
-        (BatchMutation::PackedForOlderNode, successive_losses, 4, "is owned by []"),
     ];
     check_found(found, BatchMutation::ALL);
 }

@@ -183,7 +183,8 @@ impl Inbound for Node {
             Part::Market => self.market.receive(from, batch).map_err(|error| ProtocolViolation(error.to_string())),
             Part::Presence => self.presence.receive(from, batch).map_err(|error| ProtocolViolation(error.to_string())),
             Part::PubSub => {
-                self.pubsub.receive(from, lane, batch).map_err(|error| ProtocolViolation(error.to_string()))
+                self.pubsub.receive_messages(from, lane, batch);
+                Ok(())
             }
             // In the simulation, this part carries the messages of the mesh.
             Part::Server => {

@@ -26,8 +26,6 @@ struct Node {
     rule: SessionLimit,
     policy: OnLimit,
     clock_offset_us: i64,
-    /// Like a node of 0.6.0, it knows no logins, and exchanges only ranks.
-    is_old: bool,
     stops_at: Option<Duration>,
     check: Option<RunningCheck>,
 }
@@ -68,7 +66,6 @@ impl Node {
             rule: SessionLimit::default(),
             policy,
             clock_offset_us: random.i64(1..5_000_000),
-            is_old: false,
             stops_at: None,
             check: None,
         }
@@ -118,19 +115,17 @@ impl World {
 
         let started_us = node.clock_offset_us + i64::try_from(self.now.as_micros()).unwrap();
         let id = ConnectionId { started_us, random: self.random.u64(..) };
-        let mut state = UserConnection::new(id, Precedence::new(node.policy, can_be_abandoned));
-        if !node.is_old {
-            state = UserConnection { logins, client, ..state };
-        }
+        let precedence = Precedence::new(node.policy, can_be_abandoned);
+        let state = UserConnection { logins, client, ..UserConnection::new(id, precedence) };
 
         node.rule.insert(&name(user), state.clone(), self.allowance, self.now);
         self.connections.push(Connection { user, node: index, state, closes_at: None });
     }
 
     fn restart(&mut self, index: usize) {
-        let Node { policy, clock_offset_us, is_old, .. } = self.nodes[index];
+        let Node { policy, clock_offset_us, .. } = self.nodes[index];
         let new = Node::new(&mut self.random);
-        self.nodes[index] = if self.keeps_settings { Node { policy, clock_offset_us, is_old, ..new } } else { new };
+        self.nodes[index] = if self.keeps_settings { Node { policy, clock_offset_us, ..new } } else { new };
         self.connections.retain(|session| session.node != index);
         for peer in 0..NODES {
             if self.are_linked(index, peer) {
@@ -211,11 +206,6 @@ impl World {
         };
         let is_lost = !self.are_linked(index, peer) || (loses_requests && self.random.u8(..8) == 0);
         running.answers.push((!is_lost).then(|| self.nodes[peer].rule.answer(&running.check.queries, self.now)));
-        if self.nodes[index].is_old || self.nodes[peer].is_old {
-            for connections in running.answers.last_mut().into_iter().flatten().flatten() {
-                *connections = UserConnection::ranks(connections).into_iter().map(UserConnection::of_rank).collect();
-            }
-        }
         self.nodes[index].check = Some(running);
         Ok(())
     }

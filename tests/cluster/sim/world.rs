@@ -156,11 +156,6 @@ pub(crate) struct World {
     pub(crate) tasks: tokio::task::JoinSet<()>,
 }
 
-/// Whether a node stands for one of an older version, which must know all symbols that others follow.
-pub(crate) fn is_older(node: &NodeId) -> bool {
-    node.incarnation % 8 == 3
-}
-
 /// Whether the lanes of this seed are so short that they often refuse a message.
 pub(crate) fn has_full_lanes(seed: u64) -> bool {
     conditions(seed).lane_capacity < SYMBOLS
@@ -199,7 +194,6 @@ impl World {
                 disks: Disks::default(),
             });
             let network = Network::with_conditions(conditions(seed));
-            network.set_told_all(is_older);
             let mut world = Self {
                 random: fastrand::Rng::with_seed(seed),
                 network,
@@ -278,7 +272,7 @@ impl World {
         let zone = self.zones.get(name).cloned().unwrap_or_default();
         let info = Member { node: id.clone(), state: MemberState::Joining, zone, linked: true };
         let members = SimMembers::new(&info, &self.node_infos);
-        let pubsub = PubSub::with_batches(endpoint.clone(), 2);
+        let pubsub = PubSub::with_shards(endpoint.clone(), 2);
         if self.has_relays {
             pubsub.set_relayed_from(2);
         }
@@ -292,13 +286,14 @@ impl World {
             pubsub: pubsub.clone(),
             clock: clock.clone(),
             taps: vec![Arc::new(Tap { node: id.clone(), ledger: Arc::clone(&self.shared.ledger) })],
+            recorder: None,
         };
         let series = self.bar_disks.as_ref().map(|disks| (Arc::clone(disks), NodeBars::series(&mut seams)));
         let config = MarketConfig { shards: 1, ..MarketConfig::default() };
         let presence = Presence::new(members.clone(), endpoint.clone(), pubsub.clone(), PresenceConfig::default());
         let ended = CancellationToken::new();
         let log = self.topic.as_ref().and_then(|topic| topic.open_log(name, &ended, &mut self.tasks));
-        let market = Market::with_recorder(config, seams, log);
+        let market = Market::new(config, MarketSeams { recorder: log, ..seams });
         market.set_day_rules(DayRules {
             fields: FieldNames::default().with_signed(SignedSymbols::all()),
             ..DayRules::default()

@@ -86,7 +86,7 @@ impl NumberLog {
 impl Node {
     pub(crate) fn new(cluster: Cluster) -> Arc<Self> {
         let shared = Arc::new(cluster.clone());
-        let pubsub = PubSub::with_batches(shared.clone(), 2);
+        let pubsub = PubSub::with_shards(shared.clone(), 2);
         let elapsed = turmoil::sim_elapsed().unwrap_or_default();
         let seams = MarketSeams {
             members: shared.clone(),
@@ -94,6 +94,7 @@ impl Node {
             pubsub: pubsub.clone(),
             clock: Clock::of_runtime(START_US + i64::try_from(elapsed.as_micros()).unwrap()),
             taps: Vec::new(),
+            recorder: None,
         };
         let market = Market::new(MarketConfig { shards: 1, ..MarketConfig::default() }, seams);
         let (id, numbers, end) = (cluster.local().clone(), Mutex::default(), CancellationToken::new());
@@ -172,7 +173,10 @@ impl Inbound for Node {
         }
 
         let received = match part {
-            Part::PubSub => self.pubsub.receive(from, lane, batch),
+            Part::PubSub => {
+                self.pubsub.receive_messages(from, lane, batch);
+                Ok(())
+            }
             Part::Market => self.market.receive(from, batch),
             Part::Server | Part::Presence => {
                 let mut numbers = self.numbers.lock().unwrap();

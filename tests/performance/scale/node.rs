@@ -128,8 +128,14 @@ impl Node {
         let endpoint = Arc::new(Endpoint { index, transport: Arc::clone(transport) });
         let pubsub = PubSub::new(endpoint.clone());
         let clock = Clock::of_runtime(START_US);
-        let seams =
-            MarketSeams { members: endpoint.clone(), peers: endpoint, pubsub: pubsub.clone(), clock, taps: Vec::new() };
+        let seams = MarketSeams {
+            members: endpoint.clone(),
+            peers: endpoint,
+            pubsub: pubsub.clone(),
+            clock,
+            taps: Vec::new(),
+            recorder: None,
+        };
         let market = Market::new(MarketConfig { shards: 1, ..MarketConfig::default() }, seams);
         let gone = CancellationToken::new();
         drop(tokio::runtime::Handle::current().spawn(market.clone().run(gone.clone())));
@@ -243,10 +249,6 @@ impl Peers for Endpoint {
 
     fn relay_seed(&self) -> u64 {
         self.transport.names[self.index].fingerprint()
-    }
-
-    fn confirms_interest(&self, _: &NodeId) -> bool {
-        true
     }
 
     fn relink(&self, peer: &NodeId) {

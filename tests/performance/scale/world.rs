@@ -492,7 +492,7 @@ impl World {
             match kind {
                 MessageKind::Notice => notices.push(body),
                 MessageKind::Message(Part::Market) => node.market.receive(name, &[body]).unwrap(),
-                MessageKind::Message(_) => node.pubsub.receive(name, lane, &[body]).unwrap(),
+                MessageKind::Message(_) => node.pubsub.receive_messages(name, lane, &[body]),
                 MessageKind::Request(sender) => {
                     let body = node.market.handle_request(name, body).now_or_never();
                     let kind = MessageKind::Answer(sender);

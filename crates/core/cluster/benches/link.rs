@@ -69,7 +69,8 @@ impl Inbound for BenchInbound {
 
     fn messages(&self, from: &NodeId, lane: Lane, part: Part, batch: &[Bytes]) -> Result<(), ProtocolViolation> {
         if part == Part::PubSub {
-            return self.pubsub.receive(from, lane, batch).map_err(|error| ProtocolViolation(error.to_string()));
+            self.pubsub.receive_messages(from, lane, batch);
+            return Ok(());
         }
         self.count.add(batch.len());
         Ok(())

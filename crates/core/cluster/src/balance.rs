@@ -13,7 +13,6 @@ use tickwire_pubsub::{MemberState, NodeId, View};
 
 tickwire_faults::mutations! {
     /// A deliberate bug in the balance of sockets. The simulator must find each of them.
-    #[non_exhaustive]
     BalanceMutation:
 
     /// A node also closes the sockets of clients that have already moved.
@@ -37,7 +36,6 @@ const LIMIT_PERCENT: u64 = 110;
 
 /// The settings of the balance. They should be the same on all nodes.
 #[derive(Debug, Clone, Copy, PartialEq)]
-#[non_exhaustive]
 pub struct BalanceRule {
     /// How long the same nodes must have been ready before sockets move.
     pub delay: Duration,
@@ -64,7 +62,6 @@ pub struct SocketLoad {
 
 /// The sockets that a node closes in one round.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Excess {
     /// Their number, at most.
     pub sockets: usize,

@@ -22,7 +22,6 @@ const IDLE_MAX: Duration = Duration::from_millis(500);
 
 tickwire_faults::mutations! {
     /// A deliberate bug in how a node treats a late link. The tests on a simulated network must find each of them.
-    #[non_exhaustive]
     LinkMutation:
 
     /// A link stays however late its packets are.

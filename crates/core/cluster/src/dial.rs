@@ -12,9 +12,9 @@ use tonic::transport::Endpoint;
 use tower::service_fn;
 
 use crate::{
-    clear_links,
     encryption::{Encryption, ProtectedStream},
     handshake::{self, AuthenticatedPeer, Connection, HANDSHAKE_TIMEOUT, HandshakeError, PeerStream},
+    last_release::clear_links,
     link,
     membership_task::Event,
     mesh::{DialReservation, Executor, TaskContext},

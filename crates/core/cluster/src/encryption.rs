@@ -3,8 +3,8 @@
 use std::{net::IpAddr, sync::Arc};
 
 use crate::{
-    ClusterConfig, StartError, anonymous_tls::AnonymousTls, clear_links, handshake::HandshakeError, network::Duplex,
-    tls::Tls,
+    ClusterConfig, StartError, anonymous_tls::AnonymousTls, handshake::HandshakeError, last_release::clear_links,
+    network::Duplex, tls::Tls,
 };
 
 /// How a node encrypts its links.

@@ -8,7 +8,6 @@ use tickwire_faults::mutated;
 
 tickwire_faults::mutations! {
     /// A deliberate bug in the rules of folders. The simulator must find each of them.
-    #[non_exhaustive]
     FolderMutation:
 
     /// Folders are compared only by the marks of their last start.
@@ -48,7 +47,7 @@ pub struct FolderMarks {
 pub struct FolderRecord {
     /// Of the latest folder.
     pub marks: FolderMarks,
-    /// When the node was last seen with a version up to 0.4.0, which has no marks.
+    /// When the node was last seen without marks. Only records that version 0.4.0 has saved have this.
     pub seen: u64,
     /// For each time at which the node returned without some data: the newest mark that it lacked.
     pub losses: BTreeMap<u64, u64>,

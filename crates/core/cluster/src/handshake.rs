@@ -9,8 +9,8 @@ use tokio_util::sync::DropGuard;
 use tonic::{Streaming, transport::Channel};
 
 use crate::{
-    clear_links,
     encryption::Protection,
+    last_release::clear_links,
     membership::NodeInfo,
     membership_task::Event,
     mesh::{Mesh, TaskContext},
@@ -55,7 +55,7 @@ pub(crate) enum HandshakeError {
     #[error("rejected by this node: {}", wire::reason(*.0))]
     Refused(Refusal),
     /// This node rejects the peer for its version.
-    #[error("node {} runs version {}, but this node needs peers of {}", .0.node.name, .0.version, needed_version(.0))]
+    #[error("node {} runs version {}, but this node needs peers of 0.7.0 or later", .0.node.name, .0.version)]
     TooOld(Box<NodeInfo>),
     /// The peer rejects this node.
     #[error("rejected by the peer: {}", wire::reason(*.0))]
@@ -72,10 +72,6 @@ pub(crate) enum HandshakeError {
     /// The peer did not answer in time.
     #[error("the peer did not answer in time")]
     Timeout,
-}
-
-fn needed_version(refused: &NodeInfo) -> &'static str {
-    if refused.is_too_old() { "0.4.0 or later" } else { "0.7.0 or later, because it has zero or negative prices" }
 }
 
 impl HandshakeError {

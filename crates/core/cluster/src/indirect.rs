@@ -21,7 +21,8 @@ use tokio::sync::{RwLock, RwLockReadGuard, oneshot};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    clear_links, handshake,
+    handshake,
+    last_release::clear_links,
     link::{Link, LinkEnd},
     membership::NodeInfo,
     membership_task::Event,

@@ -8,8 +8,6 @@
 
 mod anonymous_tls;
 pub mod balance;
-mod capabilities;
-mod clear_links;
 mod config;
 mod delay;
 mod dial;
@@ -23,6 +21,7 @@ mod handshake;
 mod heartbeat;
 mod indirect;
 mod indirect_schedule;
+mod last_release;
 mod link;
 mod link_failures;
 mod link_listener;
@@ -44,12 +43,13 @@ mod start_wait;
 #[cfg(feature = "testing")]
 pub mod testing;
 mod tls;
-mod unstable;
-pub use self::unstable::*;
 mod validity;
 mod wire;
 
 pub use config::{ClusterConfig, DiscoveryConfig, MeshTls};
+pub use delay::LinkMutation;
+pub use folders::{FolderMarks, FolderMutation, FolderRecord, FolderRecords, FolderRegister, MARK_INTERVAL_US};
+pub use last_release::clear_links::EncryptionMutation;
 pub use link_failures::LinkFailure;
 pub use network::{Datagrams, Duplex, Listener, Network};
 pub use node::{Cluster, StartError};

@@ -23,10 +23,11 @@ use tokio::{sync::oneshot, task::JoinSet, time::Instant};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    LinkReport, clear_links,
+    LinkReport,
     delay::LinkMutation,
     encryption::Protection,
     handshake::{AuthenticatedPeer, PeerStream},
+    last_release::clear_links,
     membership::NodeInfo,
     membership_task::Event,
     mesh::TaskContext,

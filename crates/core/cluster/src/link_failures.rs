@@ -9,7 +9,6 @@ const LOG_DELAY: Duration = Duration::from_secs(5);
 
 /// Why the last attempt to open a link to an address has failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct LinkFailure {
     /// The address that was dialled.
     pub address: SocketAddr,

@@ -70,7 +70,6 @@ mod tests {
     use tickwire_pubsub::MemberState;
 
     use super::*;
-    use crate::capabilities::Capabilities;
 
     fn peer(number: u16) -> NodeInfo {
         NodeInfo {
@@ -79,7 +78,6 @@ mod tests {
             zone: "".into(),
             version: String::new(),
             state: MemberState::Ready,
-            capabilities: Capabilities::default(),
         }
     }
 

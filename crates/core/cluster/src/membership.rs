@@ -29,7 +29,7 @@ use tickwire_faults::{MeshMutation, Mutation, mutated};
 use tickwire_pubsub::{Member, MemberState, NodeId, View};
 use tokio::time::Instant;
 
-use crate::{capabilities::Capabilities, gossip::GossipMember};
+use crate::gossip::GossipMember;
 
 /// Dead nodes are remembered for this long, so that late messages about them do not bring them back.
 const DEAD_RETENTION: Duration = Duration::from_secs(10 * 60);
@@ -51,18 +51,12 @@ pub(crate) struct NodeInfo {
     /// Its software version, for operators.
     pub(crate) version: String,
     pub(crate) state: MemberState,
-    /// From its hello. Gossip does not contain them.
-    pub(crate) capabilities: Capabilities,
 }
 
 impl NodeInfo {
-    /// Whether the node has version 0.3.0 or older. Its hello can overrule the version, which a program that uses this crate chooses freely.
+    /// Whether the node is older than the last release. It would misread some messages, so it gets no link.
     pub(crate) fn is_too_old(&self) -> bool {
-        !self.capabilities.baseline && self.has_old_number()
-    }
-
-    fn has_old_number(&self) -> bool {
-        ["0.1.", "0.2.", "0.3."].iter().any(|old| self.version.starts_with(old))
+        ["0.1.", "0.2.", "0.3.", "0.4.", "0.5.", "0.6."].iter().any(|old| self.version.starts_with(old))
     }
 }
 
@@ -91,8 +85,6 @@ struct NodeRecord {
     is_indirect: bool,
     /// A connection to its port was refused since its link broke.
     is_port_closed: bool,
-    /// It gets no link because of its version.
-    is_refused: bool,
     gossip: GossipStatus,
     /// Since when neither this node nor a ready peer has a link to it.
     unreachable_since: Option<Instant>,
@@ -152,14 +144,6 @@ impl Membership {
         self.evaluate(now);
     }
 
-    /// The same if the node is too old. It owns no symbols, although gossip may hear it.
-    pub(crate) fn node_refused(&mut self, now: Instant, info: &NodeInfo) {
-        if let Some(record) = self.entry(now, info) {
-            record.is_refused = true;
-        }
-        self.node_seen(now, info);
-    }
-
     pub(crate) fn unlinked(&mut self, now: Instant, node: &NodeId) {
         if let Some(record) = self.record_mut(node) {
             (record.linked, record.has_reported) = (false, false);
@@ -188,7 +172,6 @@ impl Membership {
                 zone: "".into(),
                 version: String::new(),
                 state: MemberState::Joining,
-                capabilities: Capabilities::default(),
             };
             self.remove_record(&node.name);
             self.others.insert(Arc::clone(&node.name), NodeRecord { is_indirect: true, ..NodeRecord::new(info, now) });
@@ -244,7 +227,7 @@ impl Membership {
             }
         }
         for GossipMember { node, address, zone, version, state } in members.iter().cloned() {
-            let info = NodeInfo { node, address, zone, version, state, capabilities: Capabilities::default() };
+            let info = NodeInfo { node, address, zone, version, state };
             let is_new = |record: &NodeRecord| record.is_indirect || record.info.node != info.node;
             let is_new = self.others.get(&info.node.name).is_none_or(is_new);
             let Some(record) = self.entry(now, &info) else { continue };
@@ -254,7 +237,7 @@ impl Membership {
             }
             // The state that the node sends on its link is newer.
             if !record.linked {
-                record.info = NodeInfo { capabilities: record.info.capabilities, ..info };
+                record.info = info;
             }
         }
         self.evaluate(now);
@@ -391,8 +374,7 @@ impl Membership {
         };
         let reachable: Vec<_> = self.others.values().map(is_reachable).collect();
         for (record, is_reachable) in self.others.values_mut().zip(reachable) {
-            // Gossip has only the version, which proves nothing in a program whose own versions are that low.
-            if !record.is_refused && (!record.info.is_too_old() || self.local.has_old_number()) {
+            if !record.info.is_too_old() {
                 record.evaluate(now, is_reachable, has_witness, is_recovered);
             } else if record.liveness == Liveness::Alive {
                 record.liveness = Liveness::Dead(now);
@@ -410,7 +392,6 @@ impl NodeRecord {
             linked: false,
             is_indirect: false,
             is_port_closed: false,
-            is_refused: false,
             gossip,
             unreachable_since: None,
             links,

@@ -21,13 +21,13 @@ use tokio::{
 };
 
 use crate::{
-    clear_links,
     dial::{self, DialOutcome},
     dial_schedule::DialSchedule,
     gossip::GossipMember,
     handshake::HandshakeError,
     indirect,
     indirect_schedule::IndirectSchedule,
+    last_release::clear_links,
     link::{Link, LinkEnd},
     link_reports::LinkReports,
     membership::{Membership, NodeInfo},
@@ -178,7 +178,7 @@ impl MembershipTask {
             Event::LinkDown { link, end } => self.link_down(&link, &end),
             Event::Notice { from, notice } => self.handle_notice(&from, notice),
             Event::PeerTooOld { peer } => {
-                self.membership.node_refused(now, &peer);
+                self.membership.node_seen(now, &peer);
                 self.publish();
             }
             Event::PortOpen { address } => self.schedule.port_open(address),

@@ -26,7 +26,6 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
     ClusterConfig,
-    capabilities::Capabilities,
     delay::Lag,
     discovery::Discovery,
     encryption::Encryption,
@@ -77,8 +76,6 @@ pub(crate) struct Mesh {
     gossip: Mutex<Option<Arc<Gossip>>>,
     /// This node has said goodbye and accepts no new links.
     pub(crate) is_leaving: AtomicBool,
-    /// The cluster has had zero or negative prices, so every peer must read them.
-    pub(crate) needs_signs: AtomicBool,
     /// The indirect links of this node.
     pub(crate) sessions: Sessions,
     /// The indirect links of other nodes.
@@ -129,7 +126,6 @@ impl Mesh {
             discovery,
             gossip: Mutex::default(),
             is_leaving: AtomicBool::new(false),
-            needs_signs: AtomicBool::new(false),
             sessions: Sessions::default(),
             forwarding: Forwarding::default(),
             link_failures: Mutex::default(),
@@ -154,7 +150,6 @@ impl Mesh {
             zone: Arc::clone(&self.config.zone),
             version: self.config.version.to_owned(),
             state: *self.state.borrow(),
-            capabilities: Capabilities::OWN,
         }
     }
 
@@ -217,7 +212,7 @@ impl Mesh {
         if self.is_leaving.load(Ordering::Acquire) {
             return Err(Refusal::Leaving);
         }
-        if peer.is_too_old() || (self.needs_signs.load(Ordering::Acquire) && !peer.capabilities.signed) {
+        if peer.is_too_old() {
             return Err(Refusal::Version);
         }
         let is_stale = |known: &Member| known.node.name == peer.node.name && known.node > peer.node;
@@ -237,7 +232,7 @@ impl Mesh {
 
     /// Starts gossip. If that fails, the node still works with its links alone.
     pub(crate) fn start_gossip(&self, socket: Box<dyn Datagrams>) -> watch::Receiver<Arc<Vec<GossipMember>>> {
-        let NodeInfo { node, address, zone, version, state, .. } = self.node_info();
+        let NodeInfo { node, address, zone, version, state } = self.node_info();
         let secrets = self.config.secrets.clone();
         let config = GossipConfig { node, advertise: address, zone, version, state, secrets };
         match Gossip::start(config, socket) {

@@ -12,9 +12,7 @@ use futures_util::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
 use prost::Message as _;
 use tickwire_proto::mesh::v1::Notice;
-use tickwire_pubsub::{
-    BatchPeers, Inbound, Lane, MemberState, Members, NodeId, Part, Peers, RequestError, SendError, View,
-};
+use tickwire_pubsub::{Inbound, Lane, MemberState, Members, NodeId, Part, Peers, RequestError, SendError, View};
 use tokio::sync::mpsc;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
@@ -221,25 +219,27 @@ impl Members for Cluster {
     }
 }
 
-impl BatchPeers for Cluster {
-    fn reads_batches(&self, node: &NodeId) -> bool {
-        // A node in between would count a batch as one message, and let too many updates wait.
-        self.mesh.links.load().get(node).is_some_and(|link| link.peer.capabilities.batch && link.is_direct())
-    }
-
-    fn send_batch(&self, to: &NodeId, message: Bytes, updates: usize) -> Result<(), SendError> {
-        self.mesh.links.load().get(to).ok_or(SendError::Unknown)?.send_batch(message, updates)
-    }
-}
-
 impl Peers for Cluster {
     fn nodes(&self) -> Vec<NodeId> {
         self.mesh.links.load().keys().cloned().collect()
     }
 
+    fn is_linked(&self, node: &NodeId) -> bool {
+        self.mesh.links.load().contains_key(node)
+    }
+
     fn send(&self, to: &NodeId, lane: Lane, part: Part, message: Bytes) -> Result<(), SendError> {
         let links = self.mesh.links.load();
         links.get(to).ok_or(SendError::Unknown)?.send(lane, part, message)
+    }
+
+    fn carries_batches(&self, node: &NodeId) -> bool {
+        // A node in between would count a batch as one message, and let too many updates wait.
+        self.mesh.is_directly_linked(node)
+    }
+
+    fn send_batch(&self, to: &NodeId, message: Bytes, updates: usize) -> Result<(), SendError> {
+        self.mesh.links.load().get(to).ok_or(SendError::Unknown)?.send_batch(message, updates)
     }
 
     fn request(
@@ -264,78 +264,8 @@ impl Peers for Cluster {
         self.local().fingerprint()
     }
 
-    fn confirms_interest(&self, node: &NodeId) -> bool {
-        self.mesh.links.load().contains_key(node)
-    }
-
-    fn shares_topics(&self, node: &NodeId) -> bool {
-        self.mesh.links.load().contains_key(node)
-    }
-
-    fn knows_extended_symbols(&self, node: &NodeId) -> bool {
-        self.mesh.links.load().contains_key(node)
-    }
-
-    fn attracts_symbols(&self, node: &NodeId) -> bool {
-        self.mesh.links.load().contains_key(node)
-    }
-
-    fn hands_over_sessions(&self, node: &NodeId) -> bool {
-        self.mesh.links.load().contains_key(node)
-    }
-
-    fn knows_trades(&self, node: &NodeId) -> Option<bool> {
-        self.mesh.links.load().contains_key(node).then_some(true)
-    }
-
-    fn knows_books(&self, node: &NodeId) -> Option<bool> {
-        self.mesh.links.load().get(node).map(|link| link.peer.capabilities.books)
-    }
-
-    fn reads_compact_requests(&self, node: &NodeId) -> bool {
-        self.mesh.links.load().get(node).is_some_and(|link| link.peer.capabilities.compact)
-    }
-
-    fn reads_notices(&self, node: &NodeId) -> bool {
-        self.mesh.links.load().get(node).is_some_and(|link| link.peer.capabilities.notices)
-    }
-
-    fn keeps_days(&self, node: &NodeId) -> Option<bool> {
-        self.mesh.links.load().get(node).map(|link| link.peer.capabilities.days)
-    }
-
-    fn reads_signs(&self, node: &NodeId) -> Option<bool> {
-        self.mesh.links.load().get(node).map(|link| link.peer.capabilities.signed)
-    }
-
-    fn require_signs(&self) {
-        self.mesh.needs_signs.store(true, Ordering::Release);
-        let links = self.mesh.links.load();
-        links.values().filter(|link| !link.peer.capabilities.signed).for_each(|link| link.cancel.cancel());
-    }
-
     fn delay_from(&self, node: &NodeId) -> Duration {
         self.mesh.links.load().get(node).map_or(Duration::ZERO, |link| link.delay())
-    }
-
-    fn keeps_scripts(&self, node: &NodeId) -> bool {
-        self.mesh.links.load().contains_key(node)
-    }
-
-    fn lacks_request(&self, node: &NodeId, number: u32) -> bool {
-        /// The last request of version 0.4.0. The later ones came in the same release as the capability `batch`.
-        const LAST_BEFORE_BATCH: u32 = 24;
-        /// The same for version 0.5.0 and the capability `compact`.
-        const LAST_BEFORE_COMPACT: u32 = 33;
-        /// The same for version 0.6.0 and the capabilities `history` and `days`.
-        const LAST_BEFORE_HISTORY: u32 = 42;
-        number > LAST_BEFORE_BATCH
-            && self.mesh.links.load().get(node).is_some_and(|link| {
-                let capabilities = link.peer.capabilities;
-                !capabilities.batch
-                    || (number > LAST_BEFORE_COMPACT && !capabilities.compact)
-                    || (number > LAST_BEFORE_HISTORY && !(capabilities.history && capabilities.days))
-            })
     }
 
     fn relink(&self, peer: &NodeId) {

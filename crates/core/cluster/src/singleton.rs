@@ -19,7 +19,6 @@ const RECHECK: Duration = Duration::from_secs(1);
 
 tickwire_faults::mutations! {
     /// A deliberate bug in the rule of singletons. The simulator must find each of them.
-    #[non_exhaustive]
     SingletonMutation:
 
     /// A missing answer counts as consent.

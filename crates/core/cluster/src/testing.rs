@@ -9,7 +9,6 @@ use tickwire_pubsub::{Member, MemberState, NodeId, View};
 use tokio::time::Instant;
 
 use crate::{
-    capabilities::Capabilities,
     gossip::GossipMember,
     membership::{Membership, NodeInfo},
     wire,
@@ -89,7 +88,7 @@ impl Observer {
     /// Takes the complete list of nodes that gossip reports as alive.
     pub fn gossip_changed(&mut self, now: Instant, members: &[Member]) {
         let gossip_member = |member: &Member| {
-            let NodeInfo { node, address, zone, version, state, .. } = node_info(member);
+            let NodeInfo { node, address, zone, version, state } = node_info(member);
             GossipMember { node, address, zone, version, state }
         };
         self.membership.gossip_changed(now, &members.iter().map(gossip_member).collect::<Vec<_>>());
@@ -110,8 +109,8 @@ impl Observer {
 
 fn node_info(member: &Member) -> NodeInfo {
     let Member { node, state, zone, .. } = member.clone();
-    let (address, version, capabilities) = (address_of(&node), String::new(), Capabilities::default());
-    NodeInfo { node, address, zone, version, state, capabilities }
+    let address = address_of(&node);
+    NodeInfo { node, address, zone, version: String::new(), state }
 }
 
 /// A restarted node keeps its address.

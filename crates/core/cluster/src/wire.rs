@@ -11,8 +11,8 @@ use tickwire_pubsub::{Lane, MemberState, NodeId, Part};
 use tokio::time::Instant;
 
 use crate::{
-    capabilities::Capabilities,
     gossip::SessionId,
+    last_release::CAPABILITIES,
     membership::{Membership, NodeInfo},
     metrics,
 };
@@ -168,7 +168,7 @@ pub(crate) fn write_hello(cluster: &str, info: &NodeInfo, session_id: Option<Ses
         cluster: cluster.to_owned(),
         version_min: VERSIONS.0,
         version_max: VERSIONS.1,
-        capabilities: info.capabilities.write(),
+        capabilities: CAPABILITIES.map(str::to_owned).into(),
         name: info.node.name.to_string(),
         incarnation: info.node.incarnation,
         address: info.address.to_string(),
@@ -201,13 +201,15 @@ pub(crate) fn read_hello(hello: &Bytes, cluster: &str, seen_at: SocketAddr) -> R
     if hello.name.is_empty() || hello.name.len() > NAME_MAX || hello.nonce.len() < 16 {
         return Err(Refusal::Nonsense);
     }
+
+    let unknown = hello.capabilities.iter().filter(|name| !CAPABILITIES.contains(&name.as_str()));
+    count_skipped("capability", unknown.count());
     Ok(NodeInfo {
         node: NodeId::new(&hello.name, hello.incarnation),
         address,
         zone: Arc::from(hello.zone),
         version: hello.release,
         state: read_state(hello.state),
-        capabilities: Capabilities::read(&hello.capabilities),
     })
 }
 

@@ -32,7 +32,6 @@ macro_rules! mutations {
 
 mutations! {
     /// A deliberate bug in the way that nodes form a cluster. The simulation of the real mesh must find each of them.
-    #[non_exhaustive]
     MeshMutation:
 
     /// A starting node waits for a living peer no longer than for an address at which nothing answers.
@@ -45,7 +44,6 @@ mutations! {
 
 mutations! {
     /// A deliberate bug in how symbols move to the node where their quotes arrive. The simulator must find each of them.
-    #[non_exhaustive]
     AttractionMutation:
 
     /// A node hands an attracted symbol back to its preferred owner at once.

@@ -40,12 +40,9 @@ mod wire;
 pub use entry::{BadEntry, Entry};
 pub use occupancy::PREFIX as OCCUPANCY_PREFIX;
 pub use roster::{Count, Roster};
-pub use tracker::{Presence, PresenceConfig, PresenceGuard};
-
-pub use crate::{
-    session_limit::{
-        Allowance, ConnectionId, Excess, OnLimit, Precedence, SESSION_OVERLAP, SessionAnswer, SessionCheck,
-        SessionLimit, SessionMutation, SessionQuery, SessionRank, UserConnection,
-    },
-    tracker::filter_occupancy,
+pub use session_limit::{
+    Allowance, ConnectionId, Excess, OnLimit, Precedence, SESSION_OVERLAP, SessionAnswer, SessionCheck, SessionLimit,
+    SessionMutation, SessionQuery, UserConnection,
 };
+pub use tracker::{Presence, PresenceConfig, PresenceGuard, filter_occupancy};
+

@@ -17,12 +17,11 @@ use std::{
 
 use tickwire_faults::mutated;
 
-pub use self::connection::{Allowance, ConnectionId, OnLimit, Precedence, SessionRank, UserConnection};
+pub use self::connection::{Allowance, ConnectionId, OnLimit, Precedence, UserConnection};
 use self::session::{Session, excess, sessions_of};
 
 tickwire_faults::mutations! {
     /// A deliberate bug in the session limit. The simulator must find each of them.
-    #[non_exhaustive]
     SessionMutation:
 
     /// A session counts as soon as one answer lists it.

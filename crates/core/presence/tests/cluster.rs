@@ -43,7 +43,10 @@ impl Inbound for Node {
     fn messages(&self, from: &NodeId, lane: Lane, part: Part, batch: &[Bytes]) -> Result<(), ProtocolViolation> {
         match part {
             Part::Presence => self.presence.receive(from, batch).map_err(|error| ProtocolViolation(error.to_string())),
-            _ => self.pubsub.receive(from, lane, batch).map_err(|error| ProtocolViolation(error.to_string())),
+            _ => {
+                self.pubsub.receive_messages(from, lane, batch);
+                Ok(())
+            }
         }
     }
 

@@ -1,7 +1,7 @@
 //! Tells other nodes which topics this node follows.
 //!
 //! Any node may publish to a room, so all nodes learn that this node follows it, and at once: a client that has joined gets all later messages. A topic
-//! with an owner is published by one node at a time. Only the nodes that may publish it next are told. The ADR *interest-to-owners* has the rules.
+//! with an owner is published by one node at a time. Only the nodes that may publish it next are told.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -121,12 +121,15 @@ impl PubSub {
     pub fn tell_publisher(&self, publisher: &NodeId, topic: &Topic) {
         let mut state = self.announcements().state.lock();
         let Some(Audience::Publishers(nodes)) = state.audiences.get_mut(topic) else { return };
-        if !nodes.contains(publisher) {
-            nodes.push(publisher.clone());
-            if self.peers().confirms_interest(publisher) {
-                let add = vec![topic.clone()];
-                self.send_interest(publisher, &wire::encode_interest(&InterestChange { add, ..Default::default() }));
-            }
+        if nodes.contains(publisher) {
+            return;
+        }
+
+        nodes.push(publisher.clone());
+        // A node without a link is told when it gets one.
+        if self.peers().is_linked(publisher) {
+            let add = vec![topic.clone()];
+            self.send_interest(publisher, &wire::encode_interest(&InterestChange { add, ..Default::default() }));
         }
     }
 
@@ -207,16 +210,8 @@ impl PubSub {
             return;
         }
         let peers = self.peers().nodes();
-        let (told_all, others): (Vec<_>, Vec<_>) =
-            peers.into_iter().partition(|peer| !self.peers().confirms_interest(peer));
         let (mut for_all, mut for_some) = (InterestChange::default(), BTreeMap::<_, InterestChange>::new());
-        let mut for_told_all = InterestChange::default();
         for (topic, before, after) in changes {
-            match (&before, &after) {
-                (None, Some(_)) => for_told_all.add.push(topic.clone()),
-                (Some(_), None) => for_told_all.remove.push(topic.clone()),
-                _ => {}
-            }
             let knew = |peer: &NodeId| before.as_ref().is_some_and(|audience| audience.contains(peer));
             let knows = |peer: &NodeId| after.as_ref().is_some_and(|audience| audience.contains(peer));
             let publishers = match (&before, &after) {
@@ -233,7 +228,7 @@ impl PubSub {
                     continue;
                 }
                 // Only while the first changes are gathered.
-                _ => others.iter().cloned().collect(),
+                _ => peers.iter().cloned().collect(),
             };
             for peer in publishers {
                 match (knew(&peer), knows(&peer)) {
@@ -243,10 +238,9 @@ impl PubSub {
                 }
             }
         }
-        self.send_change(&told_all, &for_told_all);
-        self.send_change(&others, &for_all);
+        self.send_change(&peers, &for_all);
         for (peer, change) in &for_some {
-            if others.contains(peer) {
+            if peers.contains(peer) {
                 self.send_change(std::slice::from_ref(peer), change);
             }
         }
@@ -262,8 +256,7 @@ impl PubSub {
     /// Sends a newly linked peer all topics that it has to know.
     pub(crate) fn announce_all(&self, peer: &NodeId) {
         let state = self.announcements().state.lock();
-        let is_told_all = !self.peers().confirms_interest(peer);
-        let known = state.audiences.iter().filter(|(_, audience)| is_told_all || audience.contains(peer));
+        let known = state.audiences.iter().filter(|(_, audience)| audience.contains(peer));
         let add = known.map(|(topic, _)| topic.clone()).collect();
         self.send_interest(peer, &wire::encode_interest(&InterestChange { reset: true, add, ..Default::default() }));
     }

@@ -17,6 +17,16 @@ use bytes::Bytes;
 use self::frame::FramePosition;
 use crate::{Broadcast, FrameSlot, Payload, Role, Stamp, Topic};
 
+tickwire_faults::mutations! {
+    /// A deliberate bug on the way of a batch. The simulator must find each of them.
+    BatchMutation:
+
+    /// A publisher does not notice new subscribers.
+    OldRecipientsKept,
+    /// A follower passes an update on although earlier ones are missing.
+    GapIgnored,
+}
+
 /// The event of all updates in a batch.
 pub(crate) static UPDATE: LazyLock<Arc<str>> = LazyLock::new(|| "update".into());
 

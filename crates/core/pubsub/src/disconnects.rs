@@ -7,7 +7,6 @@ use tickwire_faults::mutated;
 
 tickwire_faults::mutations! {
     /// A deliberate bug in the log of disconnects. The simulator must find each of them.
-    #[non_exhaustive]
     DisconnectMutation:
 
     /// Each new link applies the recent disconnects again.
@@ -86,10 +85,9 @@ impl<K: Clone + Eq + Hash> DisconnectLog<K> {
         }
     }
 
-    /// Notes a disconnect that happens now. Returns whether it is new. Release 0.4.0 sends the version 0 each time.
+    /// Notes a disconnect that happens now. Returns whether it is new.
     pub fn add(&mut self, whose: K, version: i64, uptime: Duration) -> bool {
         let version = match self.known.get(&whose) {
-            Some(known) if version == 0 => known.version.saturating_add(1),
             Some(known) if known.version == version => return false,
             // Two disconnects of one user can cross.
             Some(known) => known.version.max(version),

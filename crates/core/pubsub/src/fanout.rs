@@ -16,14 +16,12 @@ use smallvec::SmallVec;
 use tickwire_faults::{Mutation, mutated};
 
 use crate::{
-    BatchMutation, Broadcast, Class, DroppedTopics, Drops, InterestTable, Lane, NodeId, Part, Peers, Role, SendError,
-    Topic,
+    Broadcast, Class, DroppedTopics, Drops, InterestTable, Lane, NodeId, Part, Peers, Role, SendError, Topic,
     backlog::Backlog,
     batch,
     batch::UpdateBatch,
     interest::InterestChange,
     metrics,
-    peers::BatchPeers,
     recipients::Followers,
     relay::now,
     relay_tree::Branch,
@@ -32,7 +30,8 @@ use crate::{
     wire::{BroadcastEncoder, ReceivedBroadcast},
 };
 
-/// The number of interested nodes from which a publisher uses relays. With fewer nodes, the second step takes longer than it saves.
+/// The number of interested nodes from which a publisher uses relays. With fewer nodes, the second step takes longer
+/// than it saves.
 const RELAYED_FROM: usize = 20;
 
 /// The most updates in one message. This limits how long an urgent message waits behind it.
@@ -41,7 +40,6 @@ const UPDATES_PER_MESSAGE: usize = 256;
 /// The way from this node to the subscribers on other nodes.
 pub(crate) struct Fanout {
     peers: Arc<dyn Peers>,
-    batch_peers: Option<Arc<dyn BatchPeers>>,
     interest: RwLock<InterestTable>,
     /// The linked nodes, by the fingerprints of their names.
     links: RwLock<HashMap<u64, NodeId>>,
@@ -55,7 +53,7 @@ pub(crate) struct Fanout {
 }
 
 impl Fanout {
-    pub(crate) fn new(peers: Arc<dyn Peers>, batch_peers: Option<Arc<dyn BatchPeers>>) -> Self {
+    pub(crate) fn new(peers: Arc<dyn Peers>) -> Self {
         Self {
             interest: RwLock::default(),
             links: RwLock::default(),
@@ -66,7 +64,6 @@ impl Fanout {
             is_backlogged: AtomicBool::new(false),
             drops: Mutex::default(),
             peers,
-            batch_peers,
         }
     }
 
@@ -78,7 +75,8 @@ impl Fanout {
         let mut encoder = BroadcastEncoder::new(batch.len(), now);
         for message in batch {
             if message.class == Class::Lossless && has_owner(&message.topic) {
-                // Somebody else than the owner sends something on its topic. Only the owner knows the followers, so all nodes get the message.
+                // Somebody else than the owner sends something on its topic. Only the owner knows the followers, so all
+                // nodes get the message.
                 let bytes = encoder.encode(message);
                 self.peers.nodes().iter().for_each(|node| self.send_to_peer(node, message, bytes.clone()));
                 continue;
@@ -88,8 +86,8 @@ impl Fanout {
                 continue;
             }
             let bytes = encoder.encode(message);
-            // Updates have numbers that show a lost one. A status has none, so no relay may lose it. The messages of a room with a history have one order
-            // for everybody, which only a direct way keeps.
+            // Updates have numbers that show a lost one. A status has none, so no relay may lose it. The messages of a
+            // room with a history have one order for everybody, which only a direct way keeps.
             let must_be_direct = match message.class {
                 Class::Latest(role) => role == Role::Status,
                 Class::Lossless => message.stamp.is_some(),
@@ -103,19 +101,20 @@ impl Fanout {
         self.flush_backlog();
     }
 
-    /// Sends each node its part of a batch. An older node gets single messages, and so does a node with a full lane, where they are merged.
+    /// Sends each node its part of a batch. A node with an indirect link gets single messages, and so does a node with
+    /// a full lane, where they are merged.
     pub(crate) fn send_updates<'p>(&self, batch: &UpdateBatch, parts: impl Iterator<Item = (&'p NodeId, &'p [usize])>) {
         let now = now();
         // Nodes often follow the same topics, and then share the bytes.
         let (mut encoded, mut bytes): (&[usize], _) = (&[], Bytes::new());
         for (node, indexes) in parts {
-            let reads_batches = self.reads_batches(node) || mutated(BatchMutation::SentToOlderNode);
+            let carries_batches = self.peers.carries_batches(node);
             for indexes in indexes.chunks(UPDATES_PER_MESSAGE) {
-                if let Some(peers) = self.batch_peers.as_ref().filter(|_| reads_batches && !self.has_backlog(node)) {
+                if carries_batches && !self.has_backlog(node) {
                     if indexes != encoded {
                         (encoded, bytes) = (indexes, batch::wire::encode(batch, indexes, now));
                     }
-                    if peers.send_batch(node, bytes.clone(), indexes.len()).is_ok() {
+                    if self.peers.send_batch(node, bytes.clone(), indexes.len()).is_ok() {
                         continue;
                     }
                 }
@@ -126,10 +125,6 @@ impl Fanout {
             }
         }
         self.flush_backlog();
-    }
-
-    pub(crate) fn reads_batches(&self, node: &NodeId) -> bool {
-        self.batch_peers.as_ref().is_some_and(|peers| peers.reads_batches(node))
     }
 
     fn has_backlog(&self, node: &NodeId) -> bool {
@@ -154,7 +149,8 @@ impl Fanout {
         tree.direct.iter().for_each(|node| self.send_to_peer(node, message, bytes.clone()));
     }
 
-    /// If the relay's lane is full, its followers do not wait for it. Messages of rooms are dropped then, because they would overtake earlier ones.
+    /// If the relay's lane is full, its followers do not wait for it. Messages of rooms are dropped then, because they
+    /// would overtake earlier ones.
     fn send_to_relay(&self, branch: &Branch, message: &Arc<Broadcast>, bytes: &Bytes) {
         let relayed = [&bytes[..], &branch.pass_to].concat().into();
         if let Err(error) = self.try_send(&branch.relay, message, relayed) {
@@ -184,7 +180,8 @@ impl Fanout {
         self.peers.send(node, Lane::Publish, Part::PubSub, bytes)
     }
 
-    /// If the peer's lane is full, a value waits in the backlog until a newer one replaces it. Any other message is dropped.
+    /// If the peer's lane is full, a value waits in the backlog until a newer one replaces it. Any other message is
+    /// dropped.
     fn not_sent(&self, node: &NodeId, message: &Arc<Broadcast>, error: SendError) {
         if error == SendError::Full && message.class != Class::Lossless {
             metrics::conflated(self.backlog.lock().conflate(node, message));
@@ -216,7 +213,8 @@ impl Fanout {
         self.is_backlogged.store(!backlog.is_empty(), Ordering::Relaxed);
     }
 
-    /// Passes the messages of a publisher on to the nodes that they name. Those that cannot be decoded are counted and removed from the batch.
+    /// Passes the messages of a publisher on to the nodes that they name. Those that cannot be decoded are counted and
+    /// removed from the batch.
     pub(crate) fn pass_on(
         &self,
         publisher: &NodeId,

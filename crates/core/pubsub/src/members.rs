@@ -123,19 +123,6 @@ impl View {
         successor.into_iter().chain(in_other_zone).map(|replica| &replica.node)
     }
 
-    /// The former name of [`preferred_owner`](Self::preferred_owner).
-    #[deprecated(since = "0.3.0", note = "renamed to `preferred_owner`")]
-    #[must_use]
-    pub fn home_of(&self, key: &str) -> Option<&NodeId> {
-        self.preferred_owner(key)
-    }
-
-    /// The former name of [`replica_nodes`](Self::replica_nodes).
-    #[deprecated(since = "0.3.0", note = "renamed to `replica_nodes`")]
-    pub fn heirs_of(&self, key: &str, owner: &NodeId) -> impl Iterator<Item = &NodeId> {
-        self.replica_nodes(key, owner)
-    }
-
     fn first_ready(&self, key: &str, is_eligible: impl Fn(&Member) -> bool) -> Option<&Member> {
         self.first(key, |member| member.state == MemberState::Ready && is_eligible(member))
     }

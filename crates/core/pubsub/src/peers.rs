@@ -81,12 +81,14 @@ pub enum RequestError {
 ///
 /// While a link lasts, messages and requests of one lane to one node arrive once and in the order of the calls. If the link breaks, those that were
 /// on their way may or may not have arrived.
-///
-/// Every peer knows extended symbols, trades, scripts and the handover of sessions. The questions about them remain for programs that were
-/// written for earlier versions.
 pub trait Peers: Send + Sync + Debug {
     /// The nodes with a working link.
     fn nodes(&self) -> Vec<NodeId>;
+
+    /// Whether there is a working link to a node.
+    fn is_linked(&self, node: &NodeId) -> bool {
+        self.nodes().contains(node)
+    }
 
     /// Whether there will never be another node.
     fn never_has_peers(&self) -> bool {
@@ -99,6 +101,21 @@ pub trait Peers: Send + Sync + Debug {
     /// If there is no link to the node, or the lane is full. The message is then dropped, and the caller counts it.
     fn send(&self, to: &NodeId, lane: Lane, part: Part, message: Bytes) -> Result<(), SendError>;
 
+    /// Whether the link to a node carries several updates in one message. Otherwise they are sent one by one.
+    fn carries_batches(&self, node: &NodeId) -> bool {
+        let _ = node;
+        false
+    }
+
+    /// Queues such a batch in [`Lane::Publish`]. It takes as much room as its updates would take one by one.
+    ///
+    /// # Errors
+    /// As for [`Peers::send`].
+    fn send_batch(&self, to: &NodeId, message: Bytes, updates: usize) -> Result<(), SendError> {
+        let _ = updates;
+        self.send(to, Lane::Publish, Part::PubSub, message)
+    }
+
     /// Queues a request at once, in the order of the calls. The future resolves to the answer. Dropping the future discards the answer, not the
     /// request.
     fn request(
@@ -110,7 +127,7 @@ pub trait Peers: Send + Sync + Debug {
         deadline: Duration,
     ) -> BoxFuture<'static, Result<Bytes, RequestError>>;
 
-    /// The zone of a linked node that passes broadcasts on to other nodes. `None` if the node is not ready, or if its version cannot do this.
+    /// The zone of a linked node that passes broadcasts on to other nodes. `None` if the node is not ready.
     fn relay_zone(&self, node: &NodeId) -> Option<Arc<str>> {
         let _ = node;
         None
@@ -121,105 +138,15 @@ pub trait Peers: Send + Sync + Debug {
         0
     }
 
-    /// Whether a linked node tells its followers the newest sequence number when they begin to follow a topic. All other nodes must know every topic
-    /// that this node follows, because they may come to own one without telling anybody what was missed.
-    fn confirms_interest(&self, node: &NodeId) -> bool {
-        let _ = node;
-        false
-    }
-
-    /// Whether a linked node can keep copies of topics that several clients change.
-    fn shares_topics(&self, node: &NodeId) -> bool {
-        let _ = node;
-        false
-    }
-
-    /// Whether a linked node accepts symbols with `^`, `=` and `&`.
-    fn knows_extended_symbols(&self, node: &NodeId) -> bool {
-        let _ = node;
-        false
-    }
-
-    /// Whether a linked node knows that symbols can move to the node where their quotes arrive.
-    fn attracts_symbols(&self, node: &NodeId) -> bool {
-        let _ = node;
-        false
-    }
-
-    /// Whether a linked node hands the sessions of devices over with a barrier, and knows the ids of finished messages.
-    fn hands_over_sessions(&self, node: &NodeId) -> bool {
-        let _ = node;
-        false
-    }
-
-    /// Whether a node remembers trades. Any other node reads a trade as a quote with `last`. `None` without a link.
-    fn knows_trades(&self, node: &NodeId) -> Option<bool> {
-        self.nodes().contains(node).then_some(false)
-    }
-
-    /// Whether a node keeps order books. `None` without a link.
-    fn knows_books(&self, node: &NodeId) -> Option<bool> {
-        self.nodes().contains(node).then_some(false)
-    }
-
-    /// Whether a linked node reads records that change only the status of a symbol.
-    fn reads_notices(&self, node: &NodeId) -> bool {
-        let _ = node;
-        false
-    }
-
-    /// Whether a linked node reads packed quotes, and merges the missed updates of a join if asked to.
-    fn reads_compact_requests(&self, node: &NodeId) -> bool {
-        let _ = node;
-        false
-    }
-
-    /// Whether a node keeps summaries of days, and reads named fields. `None` without a link.
-    fn keeps_days(&self, node: &NodeId) -> Option<bool> {
-        self.nodes().contains(node).then_some(false)
-    }
-
-    /// Whether a node reads zero and negative prices. `None` without a link.
-    fn reads_signs(&self, node: &NodeId) -> Option<bool> {
-        self.nodes().contains(node).then_some(false)
-    }
-
-    /// Ends the links to nodes that do not, and refuses new ones.
-    fn require_signs(&self) {}
-
     /// How much longer than usual the messages of a node are on their way now.
     fn delay_from(&self, node: &NodeId) -> Duration {
         let _ = node;
         Duration::ZERO
     }
 
-    /// Whether a linked node can keep the versions of scripts. Any other node might open their state to clients.
-    fn keeps_scripts(&self, node: &NodeId) -> bool {
-        let _ = node;
-        false
-    }
-
-    /// Whether a linked node is known to lack the request with this [number](crate::requests::Request::NUMBER).
-    fn lacks_request(&self, node: &NodeId, number: u32) -> bool {
-        let _ = (node, number);
-        false
-    }
-
     /// Breaks the link to a node soon and reconnects. Call it if a message that must not be lost did not fit into a lane: the complete state is sent
     /// again on the new link.
     fn relink(&self, peer: &NodeId);
-}
-
-/// Sends several updates in one message.
-pub trait BatchPeers: Send + Sync {
-    /// Whether a linked node reads such messages, and packed replicas.
-    fn reads_batches(&self, node: &NodeId) -> bool;
-
-    /// Queues a batch in [`Lane::Publish`]. It takes as much room as its updates would take one by one.
-    ///
-    /// # Errors
-    /// As for [`Peers::send`].
-    fn send_batch(&self, to: &NodeId, message: Bytes, updates: usize) -> Result<(), SendError>;
 }
 
 /// A message from a peer after which nothing can be trusted, so the link is broken and made again.

@@ -16,12 +16,11 @@ use smallvec::SmallVec;
 use tickwire_faults::{Mutation, mutated};
 
 use crate::{
-    BatchMutation, Broadcast, DroppedTopics, NodeId, Peers, Topic,
+    Broadcast, DroppedTopics, NodeId, Peers, Topic,
     announcements::Announcements,
     batch::UpdateBatch,
     fanout::Fanout,
     interest::InterestChange,
-    peers::BatchPeers,
     recipients::{KeyedUpdate, SubscribedSinks, SubscriptionKey, Versions},
     relay::Relay,
     trace::Tracer,
@@ -135,14 +134,16 @@ impl PubSub {
     /// A hub that reaches other nodes through `peers`.
     #[must_use]
     pub fn new(peers: Arc<dyn Peers>) -> Self {
-        Self::build(peers, None, 1)
+        Self::with_shards(peers, 1)
     }
 
-    fn build(peers: Arc<dyn Peers>, batch_peers: Option<Arc<dyn BatchPeers>>, shards: usize) -> Self {
+    /// Like [`Self::new`], for a hub that many threads use. It divides the topics of other nodes among so many locks.
+    #[must_use]
+    pub fn with_shards(peers: Arc<dyn Peers>, shards: usize) -> Self {
         Self(Arc::new(Inner {
             topics: std::array::from_fn(|_| RwLock::default()),
             sinks: ShardedLock::default(),
-            fanout: Fanout::new(Arc::clone(&peers), batch_peers),
+            fanout: Fanout::new(Arc::clone(&peers)),
             peers,
             announcements: Announcements::default(),
             relay: Relay::new(shards),
@@ -171,6 +172,15 @@ impl PubSub {
         self.attach_batch_sink(Arc::new(CopyingSink(sink)))
     }
 
+    /// Like [`PubSub::attach`], for a sink that needs no copies of the updates in a batch.
+    pub fn attach_batch_sink(&self, sink: Arc<dyn BatchSink>) -> SinkId {
+        let mut sinks = self.0.sinks.write().unwrap_or_else(PoisonError::into_inner);
+        let id = SinkId(sinks.next);
+        sinks.next += 1;
+        sinks.by_id.insert(id, sink);
+        id
+    }
+
     /// Removes a sink. Its subscriptions must be dropped before.
     pub fn detach(&self, sink: SinkId) {
         self.0.sinks.write().unwrap_or_else(PoisonError::into_inner).by_id.remove(&sink);
@@ -186,6 +196,28 @@ impl PubSub {
     /// topic at a time.
     pub fn subscribe(&self, topic: &Topic, sink: SinkId) -> Subscription {
         self.subscribe_with_key(topic, sink, SubscriptionKey::default())
+    }
+
+    /// Like [`PubSub::subscribe`]. The sink gets the key with each update of a batch.
+    pub fn subscribe_with_key(&self, topic: &Topic, sink: SinkId, key: SubscriptionKey) -> Subscription {
+        let first = {
+            let mut topics = self.shard(topic).write();
+            let subscribers = topics.entry(topic.clone()).or_insert_with(|| Subscribers {
+                sinks: SmallVec::new(),
+                generation: self.0.generations.fetch_add(1, Ordering::Relaxed),
+            });
+            debug_assert!(
+                subscribers.sinks.iter().all(|(id, _)| *id != sink),
+                "a sink has one subscription to a topic"
+            );
+            subscribers.sinks.push((sink, key));
+            subscribers.sinks.len() == 1
+        };
+        self.0.versions.changed(topic);
+        if first && !mutated(Mutation::InterestLost) {
+            self.followed(topic);
+        }
+        Subscription { pubsub: self.clone(), topic: topic.clone(), sink }
     }
 
     /// Checks whether all consumers have room for more messages.
@@ -402,49 +434,6 @@ impl PubSub {
         let hash = self.0.hasher.hash_one(topic);
         // The map inside the shard uses another hash key, so these bits are independent of its buckets.
         &self.0.topics[usize::from(hash.to_le_bytes()[0]) % TOPIC_SHARDS]
-    }
-
-    /// See [`BatchPeers::reads_batches`].
-    #[must_use]
-    pub fn reads_packed_replicas(&self, node: &NodeId) -> bool {
-        self.0.fanout.reads_batches(node) || mutated(BatchMutation::PackedForOlderNode)
-    }
-
-    /// Like [`PubSub::attach`].
-    pub fn attach_batch_sink(&self, sink: Arc<dyn BatchSink>) -> SinkId {
-        let mut sinks = self.0.sinks.write().unwrap_or_else(PoisonError::into_inner);
-        let id = SinkId(sinks.next);
-        sinks.next += 1;
-        sinks.by_id.insert(id, sink);
-        id
-    }
-
-    /// Like [`PubSub::subscribe`]. The sink gets the key with each update of a batch.
-    pub fn subscribe_with_key(&self, topic: &Topic, sink: SinkId, key: SubscriptionKey) -> Subscription {
-        let first = {
-            let mut topics = self.shard(topic).write();
-            let subscribers = topics.entry(topic.clone()).or_insert_with(|| Subscribers {
-                sinks: SmallVec::new(),
-                generation: self.0.generations.fetch_add(1, Ordering::Relaxed),
-            });
-            debug_assert!(
-                subscribers.sinks.iter().all(|(id, _)| *id != sink),
-                "a sink has one subscription to a topic"
-            );
-            subscribers.sinks.push((sink, key));
-            subscribers.sinks.len() == 1
-        };
-        self.0.versions.changed(topic);
-        if first && !mutated(Mutation::InterestLost) {
-            self.followed(topic);
-        }
-        Subscription { pubsub: self.clone(), topic: topic.clone(), sink }
-    }
-
-    /// Like [`Self::new`], for a hub that sends batches. It divides the topics of other nodes among so many locks.
-    #[must_use]
-    pub fn with_batches(peers: Arc<impl Peers + BatchPeers + 'static>, shards: usize) -> Self {
-        Self::build(Arc::clone(&peers) as _, Some(peers), shards)
     }
 }
 

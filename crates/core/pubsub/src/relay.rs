@@ -59,16 +59,13 @@ pub(crate) fn now() -> Instant {
 
 impl PubSub {
     /// Takes broadcasts of [`Lane::Publish`], or interest of [`Lane::Control`], from a peer. A message that cannot be decoded is counted and skipped.
-    ///
-    /// # Errors
-    /// Never. The result remains for programs that were written for earlier versions.
-    pub fn receive(&self, from: &NodeId, lane: Lane, batch: &[Bytes]) -> Result<(), wire::WireError> {
+    pub fn receive_messages(&self, from: &NodeId, lane: Lane, batch: &[Bytes]) {
         let skip = |error: wire::WireError| metrics::skipped_message(from, Part::PubSub, &error);
         if lane == Lane::Control {
             for change in batch.iter().filter_map(|bytes| wire::decode_interest(bytes, skip).map_err(skip).ok()) {
                 self.apply_interest(from, &change);
             }
-            return Ok(());
+            return;
         }
         let now = now();
         let mut received = SmallVec::with_capacity(batch.len());
@@ -88,7 +85,6 @@ impl PubSub {
                 self.receive_batch(&Arc::new(batch), now);
             }
         }
-        Ok(())
     }
 
     fn receive_broadcasts(&self, received: &[ReceivedBroadcast<'_>], now: Instant, skip: &impl Fn(wire::WireError)) {
@@ -267,7 +263,7 @@ mod tests {
         let mut queue = ReaderQueue::new(&pubsub, 4, None);
         queue.subscribe(&topic).unwrap().start(Some(at(5)));
         let update = Broadcast::latest(topic, "e".into(), Payload::empty(), Role::Update, at(6), now());
-        pubsub.receive(&peer, Lane::Publish, &[wire::encode_broadcast(&update, now())]).unwrap();
+        pubsub.receive_messages(&peer, Lane::Publish, &[wire::encode_broadcast(&update, now())]);
         let next = tokio::time::timeout(Duration::from_secs(5), queue.next()).await;
         assert_eq!(next.expect("the update is delivered").unwrap().len(), 1);
     }

@@ -26,9 +26,7 @@ use crate::{
     batch::{self, UpdateBatch},
     wire,
 };
-use crate::{
-    Inbound, Lane, Member, MemberState, Members, NodeId, Part, Peers, RequestError, SendError, View, peers::BatchPeers,
-};
+use crate::{Inbound, Lane, Member, MemberState, Members, NodeId, Part, Peers, RequestError, SendError, View};
 
 /// Nodes that are connected by queues, one per direction and lane. With a paused clock, the seed of the [`Conditions`] determines the whole run.
 pub struct Network {
@@ -67,9 +65,6 @@ struct State {
     blackholes: BTreeSet<(NodeId, NodeId)>,
     slow: BTreeSet<NodeId>,
     can_relay: fn(&NodeId) -> bool,
-    is_told_all: fn(&NodeId) -> bool,
-    hands_over_sessions: fn(&NodeId) -> bool,
-    knows_trades: fn(&NodeId) -> bool,
     random: u64,
 }
 
@@ -124,9 +119,6 @@ impl Network {
             blackholes: BTreeSet::new(),
             slow: BTreeSet::new(),
             can_relay: |_| false,
-            is_told_all: |_| false,
-            hands_over_sessions: |_| true,
-            knows_trades: |_| true,
             random: conditions.seed,
         };
         Arc::new(Self { state: Mutex::new(state), conditions })
@@ -245,21 +237,6 @@ impl Network {
     /// Sets which nodes pass broadcasts on while they are linked. At first, no node does.
     pub fn set_relays(&self, can_relay: fn(&NodeId) -> bool) {
         self.state.lock().can_relay = can_relay;
-    }
-
-    /// Sets which nodes are of an older version, which must know all topics that others follow. At first, no node is.
-    pub fn set_told_all(&self, is_told_all: fn(&NodeId) -> bool) {
-        self.state.lock().is_told_all = is_told_all;
-    }
-
-    /// Sets which nodes [hand sessions over](Peers::hands_over_sessions). By default, all do.
-    pub fn set_session_handover(&self, hands_over_sessions: fn(&NodeId) -> bool) {
-        self.state.lock().hands_over_sessions = hands_over_sessions;
-    }
-
-    /// Sets which nodes [know trades](Peers::knows_trades) and books. By default, all do.
-    pub fn set_trade_support(&self, knows_trades: fn(&NodeId) -> bool) {
-        self.state.lock().knows_trades = knows_trades;
     }
 
     /// Makes `by` consider another node dead until they are [linked](Self::link) again.
@@ -442,22 +419,6 @@ impl Members for Endpoint {
     }
 }
 
-impl BatchPeers for Endpoint {
-    fn reads_batches(&self, node: &NodeId) -> bool {
-        self.confirms_interest(node)
-    }
-
-    fn send_batch(&self, to: &NodeId, message: Bytes, updates: usize) -> Result<(), SendError> {
-        if !self.reads_batches(to) {
-            // An older node finds no topic in it.
-            return Ok(());
-        }
-        let network = self.network.upgrade().ok_or(SendError::Unknown)?;
-        network.delay_batch(&self.node, to, updates)?;
-        self.send(to, Lane::Publish, Part::PubSub, message)
-    }
-}
-
 impl Peers for Endpoint {
     fn nodes(&self) -> Vec<NodeId> {
         let Some(network) = self.network.upgrade() else { return Vec::new() };
@@ -467,11 +428,17 @@ impl Peers for Endpoint {
 
     fn send(&self, to: &NodeId, lane: Lane, part: Part, message: Bytes) -> Result<(), SendError> {
         let network = self.network.upgrade().ok_or(SendError::Unknown)?;
-        if part == Part::Market && !self.reads_batches(to) && crate::wire::has_packed_replicas(&message) {
-            // An older node finds no body in it.
-            return Ok(());
-        }
         network.send(&self.node, to, lane, Envelope::Message(part, message))
+    }
+
+    fn carries_batches(&self, _: &NodeId) -> bool {
+        true
+    }
+
+    fn send_batch(&self, to: &NodeId, message: Bytes, updates: usize) -> Result<(), SendError> {
+        let network = self.network.upgrade().ok_or(SendError::Unknown)?;
+        network.delay_batch(&self.node, to, updates)?;
+        self.send(to, Lane::Publish, Part::PubSub, message)
     }
 
     fn request(
@@ -509,51 +476,6 @@ impl Peers for Endpoint {
 
     fn relay_seed(&self) -> u64 {
         self.node.fingerprint()
-    }
-
-    fn confirms_interest(&self, node: &NodeId) -> bool {
-        self.network.upgrade().is_some_and(|network| !(network.state.lock().is_told_all)(node))
-    }
-
-    fn keeps_scripts(&self, node: &NodeId) -> bool {
-        self.shares_topics(node)
-    }
-
-    fn shares_topics(&self, node: &NodeId) -> bool {
-        self.confirms_interest(node)
-    }
-
-    fn attracts_symbols(&self, _: &NodeId) -> bool {
-        true
-    }
-
-    fn hands_over_sessions(&self, node: &NodeId) -> bool {
-        self.network.upgrade().is_some_and(|network| (network.state.lock().hands_over_sessions)(node))
-    }
-
-    fn reads_compact_requests(&self, node: &NodeId) -> bool {
-        self.reads_notices(node)
-    }
-
-    fn reads_notices(&self, node: &NodeId) -> bool {
-        self.knows_books(node) == Some(true)
-    }
-
-    fn reads_signs(&self, node: &NodeId) -> Option<bool> {
-        self.knows_trades(node)
-    }
-
-    fn keeps_days(&self, node: &NodeId) -> Option<bool> {
-        self.knows_trades(node)
-    }
-
-    fn knows_books(&self, node: &NodeId) -> Option<bool> {
-        self.knows_trades(node)
-    }
-
-    fn knows_trades(&self, node: &NodeId) -> Option<bool> {
-        let knows_trades = self.network.upgrade()?.state.lock().knows_trades;
-        self.nodes().contains(node).then(|| knows_trades(node))
     }
 
     fn relink(&self, peer: &NodeId) {

@@ -310,11 +310,6 @@ pub(crate) fn decode_broadcast(bytes: &Bytes, now: Instant) -> Result<Broadcast,
     received.to_broadcast(topic, now)
 }
 
-/// Whether a message of the market is one that only readers of batches know.
-pub(crate) fn has_packed_replicas(message: &Bytes) -> bool {
-    pb::PackedCopies::decode(message.clone()).is_ok_and(|packed| !packed.copies.is_empty())
-}
-
 /// Nearly every message is an update, so its event name is shared.
 fn event_from_wire(bytes: &[u8]) -> Result<Arc<str>, WireError> {
     if bytes == UPDATE.as_bytes() {

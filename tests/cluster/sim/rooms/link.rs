@@ -253,7 +253,7 @@ impl Reader {
                     let _ = asker.send(Bytes::from_owner(CountedAnswer { bytes, _count: self.links.answers.clone() }));
                 }
             }
-            Arrival::Message(from, lane, _, bytes) => self.pubsub.receive(&from, lane, &[bytes]).unwrap(),
+            Arrival::Message(from, lane, _, bytes) => self.pubsub.receive_messages(&from, lane, &[bytes]),
         }
     }
 }

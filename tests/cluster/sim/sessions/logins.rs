@@ -63,13 +63,11 @@ pub(super) fn renewed_tokens(seed: u64) -> Result<(), String> {
     rest
 }
 
-/// Users pass a few tokens around, also to a node of 0.6.0, and renew one with another in connections that they leave
-/// at once.
+/// Users pass a few tokens around, and renew one with another in connections that they leave at once.
 pub(super) fn shared_tokens(seed: u64) -> Result<(), String> {
     let mut world = World::with_right_clocks(seed);
     let policy = world.nodes[0].policy;
     world.nodes.iter_mut().for_each(|node| node.policy = policy);
-    world.nodes[0].is_old = seed % 2 == 1;
     let limit = world.limit() as u64;
 
     for user in HONEST_USERS..USERS {

@@ -1,7 +1,6 @@
 use tickwire_pubsub::{MemberState, NodeId};
 
 use super::*;
-use crate::capabilities::Capabilities;
 
 fn address(port: u16) -> SocketAddr {
     SocketAddr::from(([127, 0, 0, 1], port))
@@ -9,14 +8,7 @@ fn address(port: u16) -> SocketAddr {
 
 fn node_info(name: &str, port: u16) -> NodeInfo {
     let node = NodeId::new(name, 1);
-    NodeInfo {
-        node,
-        address: address(port),
-        zone: "".into(),
-        version: String::new(),
-        state: MemberState::Ready,
-        capabilities: Capabilities::default(),
-    }
+    NodeInfo { node, address: address(port), zone: "".into(), version: String::new(), state: MemberState::Ready }
 }
 
 #[test]

@@ -34,40 +34,23 @@ impl ResolvConf {
 
     /// The current settings of the system. A missing file has no servers.
     pub(super) fn of_system() -> Self {
-        let read = |path| String::from_utf8_lossy(&std::fs::read(path).unwrap_or_default()).into_owned();
-        Self::parse(&read("/etc/resolv.conf"), read("/proc/sys/kernel/hostname").trim())
+        let text = std::fs::read("/etc/resolv.conf").unwrap_or_default();
+        Self::parse(&text, resolv_conf::Config::new().get_system_domain())
     }
 
-    /// The domain of `host_name` is searched unless the text names domains.
-    fn parse(text: &str, host_name: &str) -> Self {
-        let mut conf = Self::with_servers(Vec::new());
-        conf.search.extend(host_name.split_once('.').and_then(|(_, domain)| search_domain(domain)));
-        for line in text.lines() {
-            let mut words = line.split_whitespace().take_while(|word| !word.starts_with(['#', ';']));
-            match words.next() {
-                Some("nameserver") => conf.servers.extend(words.next().and_then(server)),
-                Some("search" | "domain") => conf.search = words.filter_map(search_domain).collect(),
-                Some("options") => words.for_each(|option| conf.set_option(option)),
-                _ => {}
-            }
-        }
-        conf
-    }
+    /// The domain of this host is searched unless the text names domains.
+    fn parse(text: &[u8], host_domain: Option<String>) -> Self {
+        let (file, _skipped) = resolv_conf::Config::parse_with_errors(text);
+        let names_domains = file.get_search().is_some() || file.get_domain().is_some();
+        let domains = file.get_last_search_or_domain().cloned().chain(if names_domains { None } else { host_domain });
 
-    fn set_option(&mut self, option: &str) {
-        let Some((name, value)) = option.split_once(':') else { return };
-        match (name, value.parse::<u8>()) {
-            ("ndots", Ok(ndots)) => self.ndots = ndots.into(),
-            ("timeout", Ok(seconds)) => {
-                self.timeout = Duration::from_secs(seconds.into()).clamp(TIMEOUT_MIN, TIMEOUT_MAX)
-            }
-            _ => {}
+        Self {
+            servers: file.nameservers.iter().map(|server| (IpAddr::from(server), DNS_PORT).into()).collect(),
+            search: domains.filter_map(|domain| search_domain(&domain)).collect(),
+            ndots: file.ndots as usize,
+            timeout: Duration::from_secs(file.timeout.into()).clamp(TIMEOUT_MIN, TIMEOUT_MAX),
         }
     }
-}
-
-fn server(word: &str) -> Option<SocketAddr> {
-    Some((word.parse::<IpAddr>().ok()?, DNS_PORT).into())
 }
 
 fn search_domain(word: &str) -> Option<Name> {
@@ -86,7 +69,7 @@ mod tests {
     fn unusable_words_do_not_affect_the_rest() {
         let text = "# written by hand\nnameserver 10.0.0.2 # first\nnameserver none\nnameserver fd00::2\r\n\
                     search ~. . my_net.internal -- svc.local\noptions timeout:0 attempts:0 ndots:5 trust-ad ndots:x\nlookup file\n";
-        let conf = ResolvConf::parse(text, "host.example");
+        let conf = ResolvConf::parse(text.as_bytes(), Some("example".into()));
         assert_eq!(conf.servers, ["10.0.0.2:53", "[fd00::2]:53"].map(|server| server.parse().unwrap()));
         assert_eq!(search(&conf), ["my_net.internal", "svc.local"]);
         assert_eq!((conf.ndots, conf.timeout), (5, TIMEOUT_MIN));
@@ -94,8 +77,8 @@ mod tests {
 
     #[test]
     fn last_list_of_domains_counts_and_the_host_name_is_the_default() {
-        assert_eq!(search(&ResolvConf::parse("search a b\ndomain c", "host.example")), ["c"]);
-        assert_eq!(search(&ResolvConf::parse("", "host.example")), ["example"]);
-        assert_eq!(ResolvConf::parse("", "host"), ResolvConf::with_servers(Vec::new()));
+        assert_eq!(search(&ResolvConf::parse(b"search a b\ndomain c", Some("example".into()))), ["c"]);
+        assert_eq!(search(&ResolvConf::parse(b"", Some("example".into()))), ["example"]);
+        assert_eq!(ResolvConf::parse(b"", None), ResolvConf::with_servers(Vec::new()));
     }
 }

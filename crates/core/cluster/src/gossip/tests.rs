@@ -130,8 +130,7 @@ async fn gossip_works_during_a_secret_rotation() {
     );
 }
 
-/// Version 0.2.0 takes a newline at the end of the secret as a part of it. Newer nodes accept both texts and use the old one first. Later nodes get a
-/// secret without the newline.
+/// A secret that ends in a newline is used with it, and accepted without it. So operators can remove the newline.
 #[tokio::test]
 async fn newline_is_removed_from_the_secret_one_node_after_the_other() {
     let released = secrets("x", b"secret\n");

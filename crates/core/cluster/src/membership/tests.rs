@@ -14,14 +14,7 @@ fn address(name: &str) -> SocketAddr {
 }
 
 fn node_info(name: &str, state: MemberState) -> NodeInfo {
-    NodeInfo {
-        node: id(name),
-        address: address(name),
-        zone: "".into(),
-        version: String::new(),
-        state,
-        capabilities: Capabilities::default(),
-    }
+    NodeInfo { node: id(name), address: address(name), zone: "".into(), version: String::new(), state }
 }
 
 fn gossip_member(name: &str) -> GossipMember {
@@ -382,7 +375,7 @@ proptest! {
 fn node_that_is_too_old_is_no_member_although_gossip_and_peers_know_it() {
     use Step::*;
     let now = Instant::now();
-    let version = || "0.3.0".to_owned();
+    let version = || "0.6.0".to_owned();
     let heard = [GossipMember { version: version(), ..gossip_member("o") }];
     let mut alone = after(&[]);
     alone.gossip_changed(now, &heard);
@@ -396,24 +389,4 @@ fn node_that_is_too_old_is_no_member_although_gossip_and_peers_know_it() {
         membership.linked(now, &node_info("o#2", MemberState::Ready)).unwrap();
         assert!(membership.view().is_alive(&id("o#2")), "it joins after its upgrade");
     }
-}
-
-#[test]
-fn program_with_a_low_version_of_its_own_believes_gossip() {
-    let version = || "0.1.0".to_owned();
-    let mut membership = Membership::new(NodeInfo { version: version(), ..node_info("a", MemberState::Ready) });
-    membership.gossip_changed(Instant::now(), &[GossipMember { version: version(), ..gossip_member("b") }]);
-    assert!(membership.view().is_alive(&id("b")));
-}
-
-#[test]
-fn refused_node_is_no_member_although_only_gossip_could_tell() {
-    let now = Instant::now();
-    let mut membership = after(&[]);
-    membership.node_refused(now, &node_info("o", MemberState::Ready));
-    membership.gossip_changed(now, &[gossip_member("o")]);
-    assert!(!membership.view().is_alive(&id("o")));
-
-    membership.linked(now, &node_info("o#2", MemberState::Ready)).unwrap();
-    assert!(membership.view().is_alive(&id("o#2")), "it joins after its upgrade");
 }

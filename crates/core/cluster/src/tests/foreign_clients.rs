@@ -11,7 +11,6 @@ use tonic::Streaming;
 
 use super::{counts::Counts, reachability::Firewall, *};
 use crate::{
-    capabilities::Capabilities,
     encryption::Protection::{self, Clear},
     handshake::{self, Connection, HandshakeError, PeerStream},
     membership::NodeInfo,
@@ -47,17 +46,16 @@ fn proof_keys() -> ProofKeys {
 
 /// The hello of a node "0" of version 0.7.0. Its name is lower than all others, so it opens the links.
 fn hello() -> Packet {
-    hello_of("0", "0.7.0", Capabilities { encrypt: false, ..Capabilities::OWN })
+    hello_of("0", "0.7.0")
 }
 
-fn hello_of(name: &str, version: &str, capabilities: Capabilities) -> Packet {
+fn hello_of(name: &str, version: &str) -> Packet {
     let info = NodeInfo {
         node: NodeId::new(name, 1),
         address: "127.0.0.1:1".parse().unwrap(),
         zone: "".into(),
         version: version.to_owned(),
         state: MemberState::Ready,
-        capabilities,
     };
     Packet { hello: wire::write_hello("test", &info, None, &[7; 32]), ..Packet::default() }
 }
@@ -140,7 +138,7 @@ async fn only_a_peer_that_cannot_encrypt_is_welcome_in_clear_text() {
     let (counts, _guard) = Counts::begin();
     let a = start(config("a", &[])).await;
 
-    let hello = hello_of("0", "0.8.0", Capabilities::OWN);
+    let hello = hello_of("0", "0.8.0");
     let mut peer = RawClient::new(a.cluster.address()).await;
     let answer = peer.exchange(hello.clone()).await;
     let proofs = proof_keys().prove(Role::Dialler, &transcript(&hello.hello, &answer.hello), Clear);
@@ -165,7 +163,7 @@ async fn link_in_clear_text_carries_indirect_links_only_to_old_nodes() {
         a.sees(&[&a, &b]).await;
 
         let (mut urgent, _bulk) = link(a.cluster.address()).await;
-        let hello = hello_of("b", "0.7.0", Capabilities { encrypt: false, ..Capabilities::OWN });
+        let hello = hello_of("b", "0.7.0");
         let open = Run {
             lane: wire::lane_number(Lane::Control),
             part: wire::MESH_PART,
@@ -267,18 +265,16 @@ async fn start_ends_although_an_open_port_never_answers() {
 }
 
 #[tokio::test]
-async fn nodes_before_0_4_0_are_refused() {
+async fn nodes_before_the_last_release_are_refused() {
     let (counts, _guard) = Counts::begin();
     let a = start(config("a", &[])).await;
-    // The last one is a program that uses this crate and names its own version.
-    for (version, baseline) in [("0.1.0", false), ("0.2.0", false), ("0.3.0", false), ("0.4.0", true), ("0.1.0", true)]
-    {
-        let hello = hello_of("0", version, Capabilities { baseline, ..Capabilities::default() });
+    for (version, is_welcome) in [("0.1.0", false), ("0.4.0", false), ("0.6.1", false), ("0.7.0", true)] {
+        let hello = hello_of("0", version);
         let mut peer = RawClient::new(a.cluster.address()).await;
         let answer = peer.exchange(hello.clone()).await;
         let proofs = proof_keys().prove(Role::Dialler, &transcript(&hello.hello, &answer.hello), Clear);
         let answer = peer.exchange(Packet { proofs, ..Packet::default() }).await;
-        assert_eq!((answer.welcome, answer.refusal() == Refusal::Version), (baseline, !baseline), "{version}");
+        assert_eq!((answer.welcome, answer.refusal() == Refusal::Version), (is_welcome, !is_welcome), "{version}");
     }
     assert_eq!(counts.get(REFUSED, "version"), 3);
 }

@@ -44,8 +44,8 @@ async fn pair() -> (Node, Node) {
 #[tokio::test]
 async fn only_linked_nodes_hand_sessions_over() {
     let (a, b) = pair().await;
-    assert!(a.cluster.hands_over_sessions(&b.id()) && b.cluster.hands_over_sessions(&a.id()));
-    assert!(!a.cluster.hands_over_sessions(&NodeId::new("c", 1)));
+    assert!(a.cluster.is_linked(&b.id()) && b.cluster.is_linked(&a.id()));
+    assert!(!a.cluster.is_linked(&NodeId::new("c", 1)));
     a.end().await;
     b.end().await;
 }

@@ -30,7 +30,6 @@ fn messages_of_a_newer_version_are_decoded() {
         zone: "z1".into(),
         version: "2.0.0".to_owned(),
         state: MemberState::Ready,
-        capabilities: Capabilities::default(),
     };
     assert_eq!(info, expected);
     let packet = Packet::decode(bytes(PACKET)).unwrap();
@@ -58,30 +57,6 @@ fn numbers_on_the_wire_never_change() {
 }
 
 #[test]
-fn hello_names_all_capabilities_that_released_nodes_look_for() {
-    let names = Capabilities::OWN.write();
-    assert_eq!(
-        names.join(" "),
-        "relay rest forward confirm state open symbols attract sessions trades logic batch books notices compact history days signed encrypt"
-    );
-    assert_eq!(Capabilities::read(&names[..5]), Capabilities::default(), "0.3.0");
-    assert_eq!(Capabilities::read(&names[..11]), Capabilities { baseline: true, ..Capabilities::default() }, "0.4.0");
-    assert_eq!(
-        Capabilities::read(&names[..13]),
-        Capabilities {
-            notices: false,
-            compact: false,
-            history: false,
-            days: false,
-            signed: false,
-            encrypt: false,
-            ..Capabilities::OWN
-        },
-        "0.5.0"
-    );
-}
-
-#[test]
 fn invalid_hello_is_rejected_with_the_reason() {
     let info = NodeInfo {
         node: NodeId::new("a", 3),
@@ -89,12 +64,17 @@ fn invalid_hello_is_rejected_with_the_reason() {
         zone: "z".into(),
         version: "1.0.0".to_owned(),
         state: MemberState::Draining,
-        capabilities: Capabilities::OWN,
     };
     let from = "10.0.0.7:9".parse().unwrap();
     let hello = write_hello("test", &info, Some([2; 16]), &[1; 32]);
     assert_eq!(read_hello(&hello, "test", from), Ok(info));
     assert_eq!(read_session_id(&hello), Some([2; 16]));
+    assert_eq!(
+        Hello::decode(hello.clone()).unwrap().capabilities.join(" "),
+        "relay rest forward confirm state open symbols attract sessions trades logic batch books notices compact \
+         history days signed",
+        "nodes of the last release look for these names"
+    );
     assert_eq!(read_hello(&hello, "other", from), Err(Refusal::Cluster));
     assert_eq!(read_hello(&Bytes::from_static(b"GET / HTTP/1.1"), "test", from), Err(Refusal::Nonsense));
     assert_eq!(read_hello(&Bytes::new(), "test", from), Err(Refusal::Cluster));

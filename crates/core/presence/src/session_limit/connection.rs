@@ -1,6 +1,6 @@
 //! What all nodes know about a connection of a user.
 
-use std::{collections::BTreeSet, num::NonZeroU32};
+use std::num::NonZeroU32;
 
 /// Which sessions stay when a user has too many.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -43,11 +43,11 @@ pub enum Precedence {
 
 /// The place of a session among those of its user. The lowest ones stay.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct SessionRank {
+pub(super) struct SessionRank {
     /// Follows from the precedence and the start time.
-    pub order: i64,
+    order: i64,
     /// A random number that breaks ties.
-    pub id: u64,
+    id: u64,
 }
 
 /// One connection of a user. Connections that share their session, a login or their client are one session.
@@ -92,17 +92,5 @@ impl UserConnection {
     #[must_use]
     pub fn new(id: ConnectionId, precedence: Precedence) -> Self {
         Self { id, session: id, precedence, logins: Vec::new(), client: None }
-    }
-
-    /// A session of a node of 0.6.0, which states only ranks.
-    #[must_use]
-    pub fn of_rank(SessionRank { order, id }: SessionRank) -> Self {
-        Self::new(ConnectionId { started_us: order, random: id }, Precedence::Older)
-    }
-
-    /// The sessions of these connections, for a node of 0.6.0.
-    #[must_use]
-    pub fn ranks(connections: &[Self]) -> BTreeSet<SessionRank> {
-        connections.iter().map(|connection| connection.precedence.rank(connection.session)).collect()
     }
 }

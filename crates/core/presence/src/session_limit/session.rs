@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tickwire_faults::mutated;
 
-use super::{Allowance, ConnectionId, Excess, SessionMutation, SessionRank, UserConnection};
+use super::{Allowance, ConnectionId, Excess, SessionMutation, UserConnection, connection::SessionRank};
 
 /// The connections of one login on a device, newest first. There is at least one.
 pub(super) struct Session<'a> {

@@ -91,7 +91,7 @@ fn follower_restores_the_order_and_skips_a_malformed_batch() {
     let mut malformed = of(&[7]).to_vec();
     *malformed.last_mut().unwrap() = b'}';
     let messages = [of(&[1, 2, 4, 3, 5]), malformed.into(), of(&[5, 6])];
-    pubsub.receive(&NodeId::new("b", 1), Lane::Publish, &messages).unwrap();
+    pubsub.receive_messages(&NodeId::new("b", 1), Lane::Publish, &messages);
     assert_eq!(*seen.0.lock(), Vec::from_iter((1..=6).map(|seq| format!("update {seq}"))));
 }
 

@@ -40,7 +40,6 @@ impl CallError {
 
 /// The answer of one of several nodes.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct NodeAnswer<A> {
     /// The node that was asked.
     pub node: NodeId,
@@ -82,7 +81,7 @@ impl PeerClient {
         self.members.view()
     }
 
-    /// The links of this node, which also tell what each peer can do.
+    /// The links of this node.
     #[must_use]
     pub fn links(&self) -> &dyn Peers {
         &*self.peers
@@ -109,9 +108,6 @@ impl PeerClient {
         request: &R,
         deadline: Duration,
     ) -> BoxFuture<'static, Result<R::Answer, CallError>> {
-        if self.peers.lacks_request(node, R::NUMBER) {
-            return Box::pin(std::future::ready(Err(CallError::NotUnderstood)));
-        }
         let answer = self.peers.request(node, request.lane(), Part::Server, encode_request(request), deadline);
         Box::pin(async move { decode_answer::<R>(answer.await?).ok_or(CallError::NotUnderstood) })
     }

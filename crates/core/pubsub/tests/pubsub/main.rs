@@ -118,7 +118,8 @@ impl Inbound for Node {
     }
 
     fn messages(&self, from: &NodeId, lane: Lane, _: Part, batch: &[Bytes]) -> Result<(), ProtocolViolation> {
-        self.0.receive(from, lane, batch).map_err(|error| ProtocolViolation(error.to_string()))
+        self.0.receive_messages(from, lane, batch);
+        Ok(())
     }
 
     fn request(&self, _: &NodeId, _: Lane, _: Part, bytes: Bytes) -> BoxFuture<'static, Bytes> {

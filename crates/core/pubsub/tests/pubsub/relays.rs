@@ -94,12 +94,12 @@ async fn every_node_gets_each_message_once_and_in_order() {
     assert!(!followers.is_empty() && relays.len() < 5, "{relays:?} pass messages on to {followers:?}");
 }
 
-/// A node of an older version ignores the list of nodes in a message.
+/// A node that starts or drains passes nothing on.
 #[tokio::test(start_paused = true)]
 async fn nodes_that_cannot_relay_get_messages_from_the_publisher() {
     let cluster = Cluster::start(Conditions::INSTANT, |node| !["a", "b"].contains(&&*node.name)).await;
-    for old in &cluster.nodes[..2] {
-        cluster.nodes.iter().filter(|node| *node != old).for_each(|node| cluster.network.cut(old, node));
+    for unready in &cluster.nodes[..2] {
+        cluster.nodes.iter().filter(|node| *node != unready).for_each(|node| cluster.network.cut(unready, node));
     }
     (0..10).for_each(|number| cluster.shout(number));
     for node in 0..cluster.nodes.len() {

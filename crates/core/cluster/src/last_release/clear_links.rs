@@ -1,5 +1,4 @@
-//! Links in clear text with nodes of 0.7.0, which encrypt only with `cluster.tls`. This module goes when rolling
-//! upgrades from that version end.
+//! Links in clear text with nodes of 0.7.0, which encrypt only with `cluster.tls`.
 //!
 //! Anyone on the path can make TLS fail, so a failure only leads to a second attempt. Whether that becomes a link
 //! depends on what the peer has said about itself under the protection of the secret.
@@ -7,6 +6,7 @@
 use tickwire_faults::{mutated, mutations};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 
+use super::is_last_release;
 use crate::{
     anonymous_tls::AnonymousTls,
     encryption::{Encryption, ProtectedStream, Protection},
@@ -26,15 +26,15 @@ mutations! {
 /// The first byte of a TLS handshake. HTTP/2 begins with a letter.
 const TLS_HANDSHAKE: u8 = 22;
 
-/// Whether a connection may become a link. The peer's proof covers its hello, so nobody else can remove a capability.
+/// Whether a connection may become a link. The peer's proof covers its hello, so nobody else can change its version.
 pub(crate) fn allows_link(own: &Encryption, connection: Protection, peer: &NodeInfo) -> bool {
-    !is_exposed(own, connection) || !peer.capabilities.encrypt || mutated(EncryptionMutation::DowngradeAccepted)
+    !is_exposed(own, connection) || is_last_release(peer) || mutated(EncryptionMutation::DowngradeAccepted)
 }
 
 /// Whether the link to a third node may carry an indirect link. A hello that arrives this way has no proof, so `peer`
 /// must be what gossip or an earlier handshake has said.
 pub(crate) fn allows_indirect_link(own: &Encryption, through: Protection, peer: &NodeInfo) -> bool {
-    !is_exposed(own, through) || peer.version.starts_with("0.7.")
+    !is_exposed(own, through) || is_last_release(peer)
 }
 
 const fn is_exposed(own: &Encryption, connection: Protection) -> bool {
@@ -42,10 +42,10 @@ const fn is_exposed(own: &Encryption, connection: Protection) -> bool {
 }
 
 /// Whether a link is encrypted up to its peer. A third node forwards an indirect link to 0.7.0 in clear text.
-pub(crate) const fn is_encrypted_all_the_way(first_step: Protection, peer: &NodeInfo) -> bool {
+pub(crate) fn is_encrypted_all_the_way(first_step: Protection, peer: &NodeInfo) -> bool {
     match first_step {
         Protection::Clear => false,
-        Protection::Bound(_) => peer.capabilities.encrypt,
+        Protection::Bound(_) => !is_last_release(peer),
         Protection::Certificates => true,
     }
 }
