@@ -188,6 +188,12 @@ impl Joined {
         self.pushes.push((event.to_owned(), payload));
         self
     }
+
+    /// Keeps the broadcasts of a topic from the client, because its channel reads and pushes them itself.
+    #[must_use]
+    pub fn without_broadcasts(self) -> Self {
+        Self { gets_broadcasts: false, ..self }
+    }
 }
 
 impl fmt::Debug for Joined {

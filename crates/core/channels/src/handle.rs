@@ -238,6 +238,23 @@ impl ChannelHandle {
         self.0.worker.send_command(Command::Channel(self.clone(), command));
         Ok(())
     }
+
+    /// Whether the channel should [`ChannelHandle::flush`] before it pushes more. The other channels of its socket can
+    /// be the cause.
+    #[must_use]
+    pub fn is_behind(&self) -> bool {
+        self.behind().load(Ordering::Relaxed)
+    }
+
+    /// Completes when the socket has taken most of the earlier pushes, or the channel has ended. A channel must wait
+    /// for one flush at a time.
+    #[must_use]
+    pub fn flush(&self) -> oneshot::Receiver<()> {
+        let (sender, flushed) = oneshot::channel();
+        self.behind().store(false, Ordering::Relaxed);
+        self.send_unlimited(ChannelCommand::Flush(sender));
+        flushed
+    }
 }
 
 impl fmt::Debug for ChannelHandle {

@@ -38,8 +38,6 @@ mod socket;
 pub mod survey;
 #[cfg(feature = "testing")]
 pub mod testing;
-mod unstable;
-pub use self::unstable::*;
 pub mod websocket;
 mod worker;
 
@@ -49,10 +47,13 @@ pub use channel::{
 };
 pub use listen::{Endpoint, listen};
 pub use message::Payload;
+pub use read_window::{AfterMessage, PingWindow, ReadWindow};
+pub use redirect::Redirect;
 pub use router::{BadPattern, Pattern, PatternError, Router};
 pub use serializer::{Status, Wire, WireFormat};
 pub use socket::{MountLimits, SocketInfo};
 pub use tickwire_workers::{CloseCode, CloseReason, LagSnapshot, close};
 pub use worker::{
     AdoptError, Adopting, JoinLimit, PollAnswer, PollId, PollMessage, PublishAnswer, Transport, Workers, WorkersConfig,
+    watcher::{SocketCloser, SocketWatcher},
 };

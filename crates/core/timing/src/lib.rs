@@ -8,9 +8,9 @@ mod pause;
 mod rate_limit;
 mod throttle;
 mod units;
-mod unstable;
 pub use backoff::Backoff;
 pub use pause::PauseDetector;
 pub use rate_limit::RateLimit;
+pub use throttle::{Throttle, ThrottleByCode};
+pub use units::{is_ambiguous_size, parse_duration, parse_size, show_duration, show_size};
 
-pub use self::unstable::*;

@@ -92,7 +92,7 @@ pub fn parse_duration(text: &str) -> Option<Duration> {
 /// Formats a duration for [`parse_duration`]. Fractions of a microsecond are cut off.
 #[must_use]
 pub fn show_duration(value: Duration) -> String {
-    // Versions up to 0.6.0 cannot read weeks and years.
+    // Days are the largest unit that is written: `7d` is as clear as `1w`.
     show(u64::try_from(value.as_micros()).unwrap_or(u64::MAX), &DURATIONS[2..], "0s")
 }
 

@@ -5,7 +5,7 @@ use std::{cmp::Reverse, net::SocketAddr, time::Duration};
 use hashbrown::{HashMap, HashSet};
 use tickwire_pubsub::Topic;
 
-use crate::{TopicLoad, close::CloseReason, pool::Pool};
+use crate::{close::CloseReason, pool::Pool};
 
 /// What sockets are sorted by. The largest value comes first.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
@@ -188,18 +188,20 @@ pub struct TopicReport {
     pub messages_per_second: u64,
     /// Published bytes per second.
     pub bytes_per_second: u64,
+    /// An estimate of the messages per second to all subscribers, each within its `max_rate`.
+    pub deliveries_per_second: f64,
     /// The time since the last message. `None` without one.
     pub quiet: Option<Duration>,
 }
 
-impl TopicLoad {
+impl TopicReport {
     pub(crate) fn rank(&self, order: TopicOrder, reverse: bool) -> u64 {
         let rank = match order {
             // The bits of positive floats have the same order as their values.
             TopicOrder::Deliveries => self.deliveries_per_second.to_bits(),
-            TopicOrder::Messages => self.report.messages_per_second,
-            TopicOrder::Bytes => self.report.bytes_per_second,
-            TopicOrder::Subscribers => self.report.subscribers,
+            TopicOrder::Messages => self.messages_per_second,
+            TopicOrder::Bytes => self.bytes_per_second,
+            TopicOrder::Subscribers => self.subscribers,
         };
         if reverse { !rank } else { rank }
     }
@@ -327,16 +329,11 @@ impl Pool {
 
     /// The topics that come first in the order of the query.
     pub async fn topics(&self, query: TopicQuery) -> Vec<TopicReport> {
-        self.topic_loads(query).await.into_iter().map(|load| load.report).collect()
-    }
-
-    /// The same topics as [`Pool::topics`] returns, with their load.
-    pub async fn topic_loads(&self, query: TopicQuery) -> Vec<TopicLoad> {
         let TopicQuery { order, reverse, limit, .. } = query;
         let mut topics = unite(self.survey_topics(query.clone()).await);
         if query.only.is_none() && self.count() > 1 {
             // Another worker may have more subscribers of a topic without listing it.
-            let only = Some(topics.iter().map(|load| load.report.topic.clone()).collect());
+            let only = Some(topics.iter().map(|report| report.topic.clone()).collect());
             topics = unite(self.survey_topics(TopicQuery { only, limit: usize::MAX, ..query }).await);
         }
         topics.sort_by_key(|topic| Reverse(topic.rank(order, reverse)));
@@ -346,15 +343,15 @@ impl Pool {
 }
 
 /// Adds up the subscribers of all workers. Each worker gets all messages.
-fn unite(loads: Vec<TopicLoad>) -> Vec<TopicLoad> {
-    let mut topics: HashMap<Topic, TopicLoad> = HashMap::with_capacity(loads.len());
-    for load in loads {
-        let report = &load.report;
-        let Some(TopicLoad { report: known, deliveries_per_second }) = topics.get_mut(&report.topic) else {
-            topics.insert(report.topic.clone(), load);
+fn unite(reports: Vec<TopicReport>) -> Vec<TopicReport> {
+    let mut topics: HashMap<Topic, TopicReport> = HashMap::with_capacity(reports.len());
+    for report in reports {
+        let Some(known) = topics.get_mut(&report.topic) else {
+            topics.insert(report.topic.clone(), report);
             continue;
         };
-        *deliveries_per_second += load.deliveries_per_second;
+
+        known.deliveries_per_second += report.deliveries_per_second;
         known.subscribers += report.subscribers;
         known.messages_per_second = known.messages_per_second.max(report.messages_per_second);
         known.bytes_per_second = known.bytes_per_second.max(report.bytes_per_second);

@@ -8,7 +8,6 @@ use tickwire_pubsub::Topic;
 use tokio::sync::oneshot;
 
 use crate::{
-    TopicLoad,
     command::Command,
     pool::Pool,
     shared::Shared,
@@ -49,7 +48,7 @@ pub(crate) struct TopicSurvey {
     /// How many topics were looked at. Those that come or go in the meantime may be missing.
     seen: usize,
     best: BinaryHeap<Reverse<(u64, Topic)>>,
-    answer: oneshot::Sender<Vec<TopicLoad>>,
+    answer: oneshot::Sender<Vec<TopicReport>>,
 }
 
 /// The users of a worker by name. The name in the report is empty.
@@ -98,7 +97,7 @@ impl Pool {
     }
 
     /// The first topics of each worker.
-    pub(crate) async fn survey_topics(&self, query: TopicQuery) -> Vec<TopicLoad> {
+    pub(crate) async fn survey_topics(&self, query: TopicQuery) -> Vec<TopicReport> {
         let query = TopicQuery { filter: query.filter.to_lowercase(), ..query };
         let ask =
             |_, answer| Survey::Topics(TopicSurvey { query: query.clone(), seen: 0, best: BinaryHeap::new(), answer });
@@ -310,17 +309,17 @@ fn rank(socket: &Socket, order: SocketOrder, now: Instant, period: Period) -> u6
     }
 }
 
-fn report(topic: &Topic, local: &LocalTopic, now: Instant, period: Period) -> TopicLoad {
+fn report(topic: &Topic, local: &LocalTopic, now: Instant, period: Period) -> TopicReport {
     let (messages_per_second, bytes_per_second) = local.traffic.per_second(period);
     let quiet = local.last_message_at.map(|at| now.saturating_duration_since(at));
     let published = messages_per_second as f64;
     let to_limited = local.limited.as_ref().map_or(0.0, |limited| limited.deliveries_per_second(published));
-    let report = TopicReport {
+    TopicReport {
         topic: topic.clone(),
         subscribers: local.joins() as u64,
         messages_per_second,
         bytes_per_second,
+        deliveries_per_second: published * local.subscribers.len() as f64 + to_limited,
         quiet,
-    };
-    TopicLoad { report, deliveries_per_second: published * local.subscribers.len() as f64 + to_limited }
+    }
 }

@@ -348,6 +348,11 @@ impl Worker {
             self.shared.node.last_connection_closed.notify_waiters();
         }
     }
+
+    /// Delivers no messages of a subscription. Operators still see the socket on its topic.
+    pub fn mute(&mut self, key: usize, slot: u32) {
+        self.sockets.close_slots(key, &[slot]);
+    }
 }
 
 impl fmt::Debug for Worker {

@@ -142,12 +142,8 @@ impl Workers {
         }
     }
 
-    /// Ends the channels of the topics that a function picks with `phx_error`, so that their clients join again.
-    pub fn interrupt_where(&self, picks: impl Fn(&str) -> bool + Send + Sync + 'static) {
-        self.interrupt_joins_where(move |_, topic| picks(topic));
-    }
-
-    /// The same with a function that also sees the socket.
+    /// Ends the channels that a function picks by their socket and topic with `phx_error`, so that their clients join
+    /// again.
     pub fn interrupt_joins_where(&self, picks: impl Fn(&SocketInfo, &str) -> bool + Send + Sync + 'static) {
         let picks = Arc::new(picks);
         for worker in &*self.workers {
