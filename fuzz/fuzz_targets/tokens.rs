@@ -8,7 +8,7 @@ use libfuzzer_sys::fuzz_target;
 use ring::hmac;
 use serde::de::IgnoredAny;
 use serde_json::Value;
-use tickwire_auth::{Auth, AuthError, Principal};
+use tickwire_auth::{Auth, AuthError, AuthOptions, Principal};
 use tickwire_config::{Access, Config};
 
 const SECRET: &str = "0123456789abcdef0123456789abcdef";
@@ -16,7 +16,10 @@ const NOW: u64 = 1_700_000_000;
 
 static AUTH: LazyLock<Auth> = LazyLock::new(|| {
     let text = format!("[auth.jwt]\nhs256_secret = \"{SECRET}\"\nleeway = \"30s\"\n");
-    Auth::new(&Config::parse("fuzz.toml", &text).expect("a valid configuration").auth)
+    Auth::new(
+        &Config::parse("fuzz.toml", &text, tickwire_server::EXTENSIONS).expect("a valid configuration").auth,
+        AuthOptions::default(),
+    )
 });
 static KEY: LazyLock<hmac::Key> = LazyLock::new(|| hmac::Key::new(hmac::HMAC_SHA256, SECRET.as_bytes()));
 

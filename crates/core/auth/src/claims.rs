@@ -74,17 +74,17 @@ pub(super) struct ClaimRules {
     leeway: u64,
     pub(super) licence: LicenceClaims,
     /// Whether limits or records apply to all users, which a token without `sub` would escape.
-    pub(super) counts_users: bool,
+    counts_users: bool,
 }
 
 impl ClaimRules {
-    pub(super) fn new(config: &JwtConfig) -> Self {
+    pub(super) fn new(config: &JwtConfig, licence: LicenceClaims, counts_users: bool) -> Self {
         Self {
             issuers: config.issuers().map(str::to_owned).collect(),
             audiences: config.audiences().map(str::to_owned).collect(),
             leeway: config.leeway.as_secs(),
-            licence: LicenceClaims::default(),
-            counts_users: false,
+            licence,
+            counts_users,
         }
     }
 

@@ -16,16 +16,9 @@ const FILES_EVERY: Duration = Duration::from_secs(2);
 const TIMEOUT: Duration = Duration::from_secs(10);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Reads changed key files, and fetches the URL when it is due, for the current `Auth`. Runs until cancelled.
-pub async fn update_token_keys(current: impl Fn() -> Arc<Auth> + Send, cancel: CancellationToken) {
-    update_token_keys_with_tls(move || (current(), ClientTls::default()), cancel).await;
-}
-
-/// The same with the current files of TLS for the URL.
-pub async fn update_token_keys_with_tls(
-    current: impl Fn() -> (Arc<Auth>, ClientTls) + Send,
-    cancel: CancellationToken,
-) {
+/// Reads changed key files, and fetches the URL when it is due. `current` returns the `Auth` in force, and the TLS
+/// files for the URL. Runs until cancelled.
+pub async fn update_token_keys(current: impl Fn() -> (Arc<Auth>, ClientTls) + Send, cancel: CancellationToken) {
     let mut files_at = Instant::now() + FILES_EVERY;
     while !cancel.is_cancelled() {
         let (auth, tls) = current();

@@ -2,51 +2,74 @@
 
 use std::{io, path::Path};
 
+pub use tickwire_trust::read_bounded;
+
 use crate::jwks::JWKS_BYTES_MAX;
 
-/// Reads a whole file of at most `bytes_max` bytes. The size is checked while reading, because pipes and devices have no size.
-///
-/// # Errors
-/// If the file cannot be read. A file that is too large has the kind [`io::ErrorKind::FileTooLarge`].
-pub fn read_bounded(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
-    tickwire_trust::read_bounded(path, bytes_max)
+/// Why a file cannot be read. The message is meant to follow the name of a setting.
+#[derive(Debug, thiserror::Error)]
+#[error("{message}")]
+pub struct FileError {
+    message: String,
+    cause: io::Error,
 }
 
-/// Like [`read_bounded`], with a message for operators. `expected` describes the right file in the message for a larger one.
-///
-/// # Errors
-/// If the file cannot be read, or is too large. The message is meant to follow the name of a setting.
-pub fn read_file_of(path: &Path, bytes_max: u64, expected: &str) -> Result<Vec<u8>, String> {
-    read_bounded(path, bytes_max).map_err(|error| describe(path, &error, bytes_max, expected))
-}
-
-fn describe(path: &Path, error: &io::Error, bytes_max: u64, expected: &str) -> String {
-    match error.kind() {
-        io::ErrorKind::FileTooLarge => format!("{} has more than {bytes_max} bytes; name {expected}", path.display()),
-        _ => unreadable(path, error),
+impl FileError {
+    /// Describes why a file cannot be read, and what to do.
+    #[must_use]
+    pub fn new(path: &Path, cause: io::Error) -> Self {
+        Self { message: unreadable(path, &cause), cause }
     }
+
+    /// The same for a file with a limit. `expected` describes the right file in the message for a larger one.
+    fn with_limit(path: &Path, cause: io::Error, bytes_max: u64, expected: &str) -> Self {
+        if cause.kind() != io::ErrorKind::FileTooLarge {
+            return Self::new(path, cause);
+        }
+        Self { message: format!("{} has more than {bytes_max} bytes; name {expected}", path.display()), cause }
+    }
+
+    /// Whether the machine is at fault, and not the file. The last content of the file should then stay in force.
+    #[must_use]
+    pub fn is_transient(&self) -> bool {
+        is_transient(&self.cause)
+    }
+}
+
+impl From<FileError> for String {
+    fn from(error: FileError) -> Self {
+        error.message
+    }
+}
+
+/// Reads a text of at most `bytes_max` bytes. `expected` describes the right file in the message for a larger one.
+///
+/// # Errors
+/// If the file cannot be read, is too large, or is not text.
+pub fn read_text_file(path: &Path, bytes_max: u64, expected: &str) -> Result<String, FileError> {
+    tickwire_trust::read_text(path, bytes_max).map_err(|cause| FileError::with_limit(path, cause, bytes_max, expected))
+}
+
+/// Like [`read_text_file`], for any bytes.
+///
+/// # Errors
+/// If the file cannot be read, or is too large.
+pub fn read_file_of(path: &Path, bytes_max: u64, expected: &str) -> Result<Vec<u8>, String> {
+    Ok(read_bounded(path, bytes_max).map_err(|cause| FileError::with_limit(path, cause, bytes_max, expected))?)
 }
 
 /// Reads a file with public keys, as UTF-8. It may be as large as a key set from a URL.
 ///
 /// # Errors
-/// Those of [`read_file_of`].
-pub fn read_key_file(path: &Path) -> Result<Vec<u8>, String> {
-    reread_key_file(path).map_err(|(message, _)| message)
-}
-
-/// Like [`read_key_file`], and also returns the cause of a failure.
-pub(crate) fn reread_key_file(path: &Path) -> Result<Vec<u8>, (String, io::Error)> {
-    let bytes_max = JWKS_BYTES_MAX as u64;
-    let bytes = read_bounded(path, bytes_max);
-    Ok(to_utf8(&bytes.map_err(|error| (describe(path, &error, bytes_max, "a file with keys"), error))?))
+/// Those of [`read_text_file`].
+pub fn read_key_file(path: &Path) -> Result<Vec<u8>, FileError> {
+    read_text_file(path, JWKS_BYTES_MAX as u64, "a file with keys").map(String::into_bytes)
 }
 
 /// Whether an error is a fault of the machine, such as too many open files, which says nothing about the file.
-#[must_use]
-pub fn is_transient(error: &io::Error) -> bool {
-    use io::ErrorKind::{FileTooLarge, IsADirectory, NotADirectory, NotFound, PermissionDenied};
-    !matches!(error.kind(), NotFound | PermissionDenied | IsADirectory | NotADirectory | FileTooLarge)
+fn is_transient(error: &io::Error) -> bool {
+    use io::ErrorKind::{FileTooLarge, InvalidData, IsADirectory, NotADirectory, NotFound, PermissionDenied};
+    !matches!(error.kind(), NotFound | PermissionDenied | IsADirectory | NotADirectory | FileTooLarge | InvalidData)
 }
 
 #[test]
@@ -66,34 +89,4 @@ pub fn unreadable(path: &Path, error: &io::Error) -> String {
         _ => return format!("cannot read {}: {error}", path.display()),
     };
     format!("cannot read {}: {cure}", path.display())
-}
-
-/// Removes a byte order mark and converts UTF-16, which PowerShell writes. Files with keys begin with ASCII, so UTF-16 without a mark has a zero in
-/// its first two bytes.
-fn to_utf8(bytes: &[u8]) -> Vec<u8> {
-    let (text, unit): (_, fn([u8; 2]) -> u16) = match bytes {
-        [0xef, 0xbb, 0xbf, text @ ..] => return text.to_vec(),
-        [0xff, 0xfe, text @ ..] | text @ [1..=127, 0, ..] => (text, u16::from_le_bytes),
-        [0xfe, 0xff, text @ ..] | text @ [0, 1..=127, ..] => (text, u16::from_be_bytes),
-        _ => return bytes.to_vec(),
-    };
-    let units: Vec<_> = text.as_chunks::<2>().0.iter().copied().map(unit).collect();
-    String::from_utf16_lossy(&units).into_bytes()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn key_files_are_read_in_the_encodings_of_windows() {
-        let text = "{\"kid\":\"schlüssel\"}";
-        for written in [text.to_owned(), format!("\u{feff}{text}")] {
-            assert_eq!(to_utf8(written.as_bytes()), text.as_bytes());
-            for order in [u16::to_le_bytes, u16::to_be_bytes] {
-                let bytes: Vec<_> = written.encode_utf16().flat_map(order).collect();
-                assert_eq!(to_utf8(&bytes), text.as_bytes());
-            }
-        }
-    }
 }

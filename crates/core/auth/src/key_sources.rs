@@ -19,11 +19,7 @@ use super::{
     refresh::{FetchRequest, Refresh},
     unix_now,
 };
-use crate::{
-    JwtConfig, digest_of,
-    files::{is_transient, reread_key_file},
-    metrics,
-};
+use crate::{JwtConfig, digest_of, files::read_key_file, metrics};
 
 /// How long the verification of a token waits for a newer key set.
 const REFRESH_WAIT_MAX: Duration = Duration::from_secs(2);
@@ -142,13 +138,13 @@ impl TokenKeys {
         let mut changed = false;
         let paths = self.config.pem.iter().map(|pem| pem.file.as_path()).chain(self.config.jwks_file.as_deref());
         for (index, (path, file)) in paths.zip(files.iter_mut()).enumerate() {
-            let contents = match reread_key_file(path) {
-                Err((error, cause)) if is_transient(&cause) => {
+            let contents = match read_key_file(path) {
+                Err(error) if error.is_transient() => {
                     counter!(metrics::TOKEN_KEY_LOADS, "source" => "file", "outcome" => "error").increment(1);
-                    tracing::warn!(error, "a token key file cannot be read now, so its keys stay in force");
+                    tracing::warn!(%error, "a token key file cannot be read now, so its keys stay in force");
                     continue;
                 }
-                contents => contents.map_err(|(error, _)| error),
+                contents => contents.map_err(String::from),
             };
             let seen = Some(contents.as_ref().map(|contents| digest_of(contents)).map_err(Clone::clone));
             if file.seen == seen {

@@ -21,13 +21,18 @@ mod pattern_set;
 mod pem;
 mod principal;
 mod refresh;
+mod reloads;
 mod roles;
 mod rsa;
 mod secret;
 mod settings;
 mod signing;
-mod unstable;
-use std::{collections::HashMap, sync::Arc};
+mod user_grant;
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::Arc,
+};
 
 use http::{HeaderMap, header::AUTHORIZATION};
 pub use tickwire_pubsub::Pattern;
@@ -38,12 +43,18 @@ pub use self::{
     fetch::update_token_keys,
     key::{KeyError, TokenAlgorithm},
     key_sources::{check_jwks_file, check_pem, has_secrets},
+    licence::LicenceClaims,
+    login_claim::short_digest,
     pem::SigningKey,
     principal::{Identity, Principal, SavedRights},
+    roles::{Role, Roles},
+    rsa::RsaAlgorithm,
     secret::{STRONG_SECRET_BYTES, Secret, digest_of, digests_equal},
-    settings::{Access, AnonymousRights, ApiKeyConfig, AuthConfig, JwtConfig, PemConfig, PublishMode, Scope},
+    settings::{
+        Access, AnonymousRights, ApiKeyConfig, AuthConfig, AuthOptions, JwtConfig, PemConfig, PublishMode, Scope,
+    },
     signing::{Grant, MintError, Signer, mint, mint_with, mint_with_claims},
-    unstable::*,
+    user_grant::UserGrant,
 };
 use self::{claims::ClaimRules, jws::Jws, key_sources::TokenKeys, keyring::VerifyError, pattern_set::PatternSet};
 
@@ -66,8 +77,8 @@ pub struct Auth {
     keeps_claims: bool,
     /// Whether a script limits the topics of tokens and of API keys without scopes.
     has_limits: bool,
-    /// The topics that the keys of sites may read, by their names.
-    sites: HashMap<String, PatternSet>,
+    /// The topics that the keys of edge nodes may read, by their names.
+    edge_keys: HashMap<String, PatternSet>,
     /// The same for the other keys without scopes.
     reader_keys: HashMap<String, PatternSet>,
 }
@@ -81,32 +92,20 @@ struct Key {
 
 impl Auth {
     /// Reads the key files of a configuration. The keys of a URL are fetched later, see [`update_token_keys`].
-    pub fn new(config: &AuthConfig) -> Self {
-        Self::with_previous(config, None)
+    pub fn new(config: &AuthConfig, options: AuthOptions) -> Self {
+        Self::with_previous(config, options, None)
     }
 
     /// Applies a new configuration. Keys that were fetched from the same URL are kept.
     #[must_use]
-    pub fn with_config(&self, config: &AuthConfig) -> Self {
-        Self::with_previous(config, Some(self))
+    pub fn reloaded(&self, config: &AuthConfig, options: AuthOptions) -> Self {
+        Self::with_previous(config, options, Some(self))
     }
 
     /// Lets each principal keep [all claims](Principal::claims) of its token. This costs memory for each client.
     #[must_use]
     pub fn keeping_claims(self) -> Self {
         Self { keeps_claims: true, ..self }
-    }
-
-    /// Sets whether tokens and API keys without scopes can use topics only after [`apply_limit`](Self::apply_limit).
-    #[must_use]
-    pub fn with_limits(self, has_limits: bool) -> Self {
-        Self { has_limits, ..self }
-    }
-
-    /// Limits the API keys with these names to these topics. They belong to sites, and have no other rights.
-    #[must_use]
-    pub fn with_sites(self, sites: HashMap<String, Arc<[Pattern]>>) -> Self {
-        Self { sites: sites.into_iter().map(|(name, allow)| (name, allow.into())).collect(), ..self }
     }
 
     /// Gives a principal the topics that the script for rights allows. The claims were only kept for the script.
@@ -124,7 +123,10 @@ impl Auth {
         self.has_limits && !self.claims.licence.grants_topics()
     }
 
-    fn with_previous(config: &AuthConfig, before: Option<&Self>) -> Self {
+    fn with_previous(config: &AuthConfig, options: AuthOptions, before: Option<&Self>) -> Self {
+        let pattern_sets = |keys: BTreeMap<String, Arc<[Pattern]>>| -> HashMap<String, PatternSet> {
+            keys.into_iter().map(|(name, allow)| (name, allow.into())).collect()
+        };
         let key = |config: &ApiKeyConfig, secret: &[u8]| {
             let key = Key { name: config.name.as_str().into(), scopes: config.scopes.clone(), expires: config.expires };
             (digest_of(secret), key)
@@ -140,14 +142,14 @@ impl Auth {
             keys: keys.chain(config.keys.iter().map(|config| key(config, config.secret.expose()))).collect(),
             secrets,
             token_keys: TokenKeys::new(&config.jwt, before.map(|before| &before.token_keys)),
-            rsa_algorithms: RsaAlgorithm::ALL.to_vec(),
-            claims: ClaimRules::new(&config.jwt),
+            rsa_algorithms: options.rsa_algorithms,
+            claims: ClaimRules::new(&config.jwt, options.licence_claims, options.counts_users),
             anonymous: config.anonymous,
             open: config.publish == PublishMode::Open,
             keeps_claims: before.is_some_and(|before| before.keeps_claims),
-            has_limits: before.is_some_and(|before| before.has_limits),
-            sites: HashMap::new(),
-            reader_keys: HashMap::new(),
+            has_limits: options.has_limits,
+            edge_keys: pattern_sets(options.edge_keys),
+            reader_keys: pattern_sets(options.reader_keys),
         }
     }
 
@@ -254,7 +256,7 @@ impl Auth {
         let all = || PatternSet::from_iter([Pattern::all()]);
         let principal =
             |scopes, allow| Principal::of_key(key.name.clone(), scopes, allow, key.expires, login::key_print(digest));
-        if let Some(allow) = self.sites.get(&*key.name) {
+        if let Some(allow) = self.edge_keys.get(&*key.name) {
             return Ok(principal(Vec::new(), all()).limited_to(allow.clone()));
         }
         if !key.scopes.is_empty() {
@@ -332,6 +334,12 @@ pub fn is_credential(text: &str) -> bool {
     !matches!(text.trim(), "" | "undefined" | "null" | "nil" | "None")
 }
 
+/// The unchecked credential that [`Auth::request`] would use.
+pub fn credential_of(headers: &HeaderMap) -> Option<&str> {
+    let key = headers.get(API_KEY_HEADER).and_then(|key| key.to_str().ok());
+    key.filter(|key| is_credential(key)).or_else(|| bearer_of(headers).ok()?)
+}
+
 /// The credential of the scheme `Bearer`. A proxy that asks for a password gets it in the same header, as `Basic …`, and passes it on.
 fn bearer_of(headers: &HeaderMap) -> Result<Option<&str>, AuthError> {
     for value in headers.get_all(AUTHORIZATION) {
@@ -356,7 +364,6 @@ fn bearer_of(headers: &HeaderMap) -> Result<Option<&str>, AuthError> {
 
 /// A refusal, and whether newer keys could change it.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Rejection {
     /// Why the credential is refused.
     pub error: AuthError,

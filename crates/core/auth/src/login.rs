@@ -93,12 +93,16 @@ impl Auth {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Access, ApiKeyConfig, AuthConfig};
+    use crate::{Access, ApiKeyConfig, AuthConfig, AuthOptions};
 
     fn auth(secret: &str) -> Auth {
+        auth_with(secret, AuthOptions::default())
+    }
+
+    fn auth_with(secret: &str, options: AuthOptions) -> Auth {
         let key =
             ApiKeyConfig { name: "meter".into(), secret: Secret::new(secret), scopes: Vec::new(), expires: Some(100) };
-        Auth::new(&AuthConfig { keys: vec![key], ..crate::tests::defaults() })
+        Auth::new(&AuthConfig { keys: vec![key], ..crate::tests::defaults() }, options)
     }
 
     #[test]
@@ -114,7 +118,7 @@ mod tests {
 
     #[test]
     fn limit_of_a_script_survives_both_ways_of_saving() {
-        let auth = auth("a secret").with_limits(true);
+        let auth = auth_with("a secret", AuthOptions { has_limits: true, ..Default::default() });
         let unasked = auth.api_key("a secret", 1).unwrap();
         assert!(unasked.may_join("hall:1", Access::Token).is_err());
         for (limit, may_join) in [(vec!["hall:*".parse().unwrap()], true), (Vec::new(), false)] {

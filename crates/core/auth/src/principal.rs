@@ -1,6 +1,6 @@
 //! An authenticated client, publisher or operator, and its permissions.
 
-use std::sync::Arc;
+use std::{num::NonZeroU32, sync::Arc};
 
 use tickwire_pubsub::Pattern;
 
@@ -438,6 +438,45 @@ impl Principal {
                 Err(AuthError::Unauthorized { needed })
             }
         }
+    }
+
+    /// The groups of instruments that a client's token and its roles granted at its login.
+    #[inline]
+    pub fn entitlements(&self) -> &[Box<str>] {
+        self.licence().map_or(&[], |licence| &licence.entitlements)
+    }
+
+    /// Those of them that the token names itself.
+    #[inline]
+    pub fn claimed_entitlements(&self) -> &[Box<str>] {
+        self.licence().map_or(&[], |licence| licence.claimed())
+    }
+
+    /// Whether a client has entitlements or roles.
+    #[inline]
+    pub fn has_licence(&self) -> bool {
+        self.licence().is_some()
+    }
+
+    /// The number of simultaneous sessions that a client's token allows, if it sets one.
+    pub fn session_limit(&self) -> Option<NonZeroU32> {
+        self.licence()?.session_limit()
+    }
+
+    /// A digest of the login that a client's token comes from, if logins are counted.
+    pub fn login(&self) -> Option<u64> {
+        self.licence()?.login
+    }
+
+    /// A number with which the server notes when it has identified a client. 0 if it has set none.
+    pub fn generation(&self) -> u64 {
+        self.generation
+    }
+
+    /// Sets [that number](Principal::generation).
+    pub fn with_generation(mut self, generation: u64) -> Self {
+        self.generation = generation;
+        self
     }
 }
 

@@ -11,7 +11,7 @@ pub const STRONG_SECRET_BYTES: usize = 32;
 #[derive(Clone)]
 pub struct Secret {
     text: String,
-    /// The text that version 0.2.0 took for the secret, if it was another one. Nodes and signers of that version still use it.
+    /// A second spelling that signers or peers may use, such as the secret with the newline that `echo` has added.
     released_text: Option<String>,
 }
 
@@ -21,12 +21,12 @@ impl Secret {
         Self { text: text.into(), released_text: None }
     }
 
-    /// Also accepts another text for this secret, such as the one that version 0.2.0 took.
+    /// Also accepts another text for this secret.
     pub fn with_released_text(self, text: String) -> Self {
         Self { released_text: (text != self.text).then_some(text), ..self }
     }
 
-    /// The text that version 0.2.0 took, if it was another one.
+    /// The other text that is accepted, if there is one.
     pub fn released_text(&self) -> Option<&[u8]> {
         self.released_text.as_deref().map(str::as_bytes)
     }

@@ -1,9 +1,8 @@
 //! The settings of authentication. The server reads them from the section `[auth]`.
 
-use std::path::PathBuf;
-use std::time::Duration;
+use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
 
-use crate::{Secret, TokenAlgorithm};
+use crate::{LicenceClaims, Pattern, RsaAlgorithm, Secret, TokenAlgorithm};
 
 /// `[auth]`: authentication and permissions.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -16,6 +15,38 @@ pub struct AuthConfig {
     pub keys: Vec<ApiKeyConfig>,
     /// Client tokens.
     pub jwt: JwtConfig,
+}
+
+/// What [`Auth`](crate::Auth) needs to know about the rest of a node: its limits, scripts and edge nodes. An edge node
+/// takes some of this from the core cluster.
+#[derive(Clone, Debug)]
+pub struct AuthOptions {
+    /// The claims about entitlements and sessions that are read from each token.
+    pub licence_claims: LicenceClaims,
+    /// Whether limits or records apply to all users. Each token must then name its user.
+    pub counts_users: bool,
+    /// Whether tokens and API keys without scopes can use topics only after
+    /// [`apply_limit`](crate::Auth::apply_limit).
+    pub has_limits: bool,
+    /// The topics that API keys without scopes may read, by the names of the keys.
+    pub reader_keys: BTreeMap<String, Arc<[Pattern]>>,
+    /// The same for the keys of edge nodes, which have no other permissions.
+    pub edge_keys: BTreeMap<String, Arc<[Pattern]>>,
+    /// `auth.jwt.rsa_algorithms`
+    pub rsa_algorithms: Vec<RsaAlgorithm>,
+}
+
+impl Default for AuthOptions {
+    fn default() -> Self {
+        Self {
+            licence_claims: LicenceClaims::default(),
+            counts_users: false,
+            has_limits: false,
+            reader_keys: BTreeMap::new(),
+            edge_keys: BTreeMap::new(),
+            rsa_algorithms: RsaAlgorithm::ALL.to_vec(),
+        }
+    }
 }
 
 /// Who may publish quotes.

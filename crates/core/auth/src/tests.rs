@@ -53,7 +53,7 @@ fn config() -> AuthConfig {
 }
 
 fn auth() -> Auth {
-    Auth::new(&config())
+    Auth::new(&config(), AuthOptions::default())
 }
 
 /// Signs any header and claims, including invalid ones.
@@ -227,7 +227,7 @@ fn configured_issuer_and_audience_are_required() {
     let mut config = config();
     config.jwt.issuer = Some("id.example".to_owned());
     config.jwt.audience = Some("tickwire".to_owned());
-    let auth = Auth::new(&config);
+    let auth = Auth::new(&config, AuthOptions::default());
     for (claims, says) in [
         (json!({"exp": NOW + 60, "iss": "id.example", "aud": ["other", "tickwire"]}), None),
         (json!({"exp": NOW + 60, "iss": "id.example"}), Some("claim \"aud\" is missing")),
@@ -277,10 +277,10 @@ fn anonymous_clients_have_configured_permissions() {
     assert_eq!(anonymous.may_read(), Ok(()));
     let mut closed = config();
     closed.anonymous.read = false;
-    assert!(Auth::new(&closed).anonymous().may_read().is_err());
+    assert!(Auth::new(&closed, AuthOptions::default()).anonymous().may_read().is_err());
     let mut open = config();
     open.publish = PublishMode::Open;
-    let open = Auth::new(&open);
+    let open = Auth::new(&open, AuthOptions::default());
     assert_eq!(open.anonymous().may_publish(), Ok(()));
     assert_eq!(open.token(&hs256(&json!({"exp": NOW + 60})), NOW).unwrap().may_publish(), Ok(()));
     assert!(open.anonymous().may_administer().is_err());
@@ -359,7 +359,7 @@ fn password_of_a_proxy_does_not_hide_other_credentials() {
 
 #[test]
 fn tokens_are_refused_without_configured_key() {
-    let auth = Auth::new(&defaults());
+    let auth = Auth::new(&defaults(), AuthOptions::default());
     let error = auth.token(&hs256(&json!({"exp": NOW + 60})), NOW).unwrap_err();
     assert_eq!((error.code(), &error), ("token_invalid", &AuthError::TokensOff));
 }

@@ -20,9 +20,6 @@ use crate::{
     files::{PEM_BYTES_MAX, read_bounded},
 };
 
-/// Editors on Windows begin a file with it.
-const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
-
 /// The files of an outbound connection.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ClientTls {
@@ -154,7 +151,8 @@ pub fn offering_http2(mut config: ClientConfig) -> ClientConfig {
 impl PemFile {
     fn read(path: &Path) -> Result<Self, TlsError> {
         let bytes = read_bounded(path, PEM_BYTES_MAX).map_err(|error| unusable(path, error))?;
-        let pem = bytes.strip_prefix(BYTE_ORDER_MARK).unwrap_or(&bytes).to_vec();
+        // The comments between the blocks of PEM may have any encoding.
+        let pem = encoding_rs::UTF_8.decode(&bytes).0.as_bytes().to_vec();
         Ok(Self { path: path.to_owned(), pem })
     }
 }

@@ -25,7 +25,7 @@ fn auth_with(pem: Vec<PemConfig>, jwks: Option<&str>) -> Auth {
     let mut config = defaults();
     config.jwt.pem = pem;
     config.jwt.jwks_file = jwks.map(file);
-    Auth::new(&config)
+    Auth::new(&config, AuthOptions::default())
 }
 
 fn grant() -> Grant {
@@ -86,7 +86,7 @@ fn public_key_is_not_accepted_as_hmac_secret() {
         // With a secret and a public key, each key still accepts its own algorithm only.
         let mut config = config();
         config.jwt.pem = vec![pem_config(public, None)];
-        let both = Auth::new(&config);
+        let both = Auth::new(&config, AuthOptions::default());
         check(&both, &signed(&header("HS256"), &claims, &pem_text), Err("signature"));
         check(&both, &signed(&header("HS256"), &claims, SECRET), Ok(()));
         check(&both, &minted(&format!("{name}.pem"), Some("x")), Ok(()));

@@ -1,4 +1,4 @@
-//! Version 0.2.0 took a newline at the end of a secret as a part of it. Its tokens and keys stay valid.
+//! A signer may take the newline at the end of a secret as a part of it.
 
 use super::*;
 
@@ -9,7 +9,7 @@ fn tokens_signed_with_and_without_the_newline_are_valid() {
     let mut config = defaults();
     config.jwt.hs256_secret = Some(secret.clone());
     config.keys = vec![ApiKeyConfig { name: "engine".to_owned(), secret, scopes: Vec::new(), expires: None }];
-    let auth = Auth::new(&config);
+    let auth = Auth::new(&config, AuthOptions::default());
     let (header, claims) = (json!({"alg": "HS256"}), json!({"exp": NOW + 60}));
     for secret in [SECRET, &with_newline] {
         assert!(auth.token(&signed(&header, &claims, secret), NOW).is_ok(), "{secret:?}");

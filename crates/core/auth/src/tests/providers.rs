@@ -22,7 +22,7 @@ fn config_with(issuers: &[&str], audiences: &[&str]) -> AuthConfig {
 #[track_caller]
 fn check(config: &AuthConfig, mut claims: Value, refusal: Option<&str>) {
     claims["exp"] = (NOW + 60).into();
-    match (Auth::new(config).token(&hs256(&claims), NOW), refusal) {
+    match (Auth::new(config, AuthOptions::default()).token(&hs256(&claims), NOW), refusal) {
         (Ok(_), None) => {}
         (Err(error), Some(refusal)) => assert!(error.to_string().contains(refusal), "{error}"),
         (outcome, _) => panic!("{claims}: {outcome:?}"),
@@ -67,7 +67,7 @@ fn issuer_of_entra_must_name_the_tenant_of_the_token() {
 fn minted_token_fits_lists_and_tenants() {
     let config = config_with(&["https://id.example/{tenantid}", "b"], &["c", "d"]);
     let grant = Grant { user: "ada".to_owned(), allow: vec![], publish: None, ttl: Duration::from_secs(60) };
-    Auth::new(&config).token(&mint(&config.jwt, &grant, NOW).unwrap(), NOW).unwrap();
+    Auth::new(&config, AuthOptions::default()).token(&mint(&config.jwt, &grant, NOW).unwrap(), NOW).unwrap();
 }
 
 #[test]
@@ -79,8 +79,24 @@ fn role(claim: &str, name: &str, entitlement: &str) -> Role {
     Role { claim: claim.into(), name: name.into(), entitlements: vec![entitlement.into()], ..Role::default() }
 }
 
+fn auth_with(options: AuthOptions) -> Auth {
+    Auth::new(&config(), options)
+}
+
+fn reading(licence_claims: LicenceClaims) -> AuthOptions {
+    AuthOptions { licence_claims, ..Default::default() }
+}
+
+fn with_script() -> Auth {
+    auth_with(AuthOptions { has_limits: true, ..Default::default() })
+}
+
+fn with_rsa(config: &AuthConfig, rsa_algorithms: Vec<RsaAlgorithm>) -> Auth {
+    Auth::new(config, AuthOptions { rsa_algorithms, ..Default::default() })
+}
+
 fn with_roles(config: &AuthConfig, roles: impl IntoIterator<Item = Role>) -> Auth {
-    Auth::new(config).with_licence_claims(LicenceClaims { roles: roles.into_iter().collect(), ..Default::default() })
+    Auth::new(config, reading(LicenceClaims { roles: roles.into_iter().collect(), ..Default::default() }))
 }
 
 fn log_in(auth: &Auth, mut claims: Value) -> Result<Principal, AuthError> {
@@ -171,7 +187,7 @@ fn cognito_has_groups_scopes_of_resource_servers_and_attributes_that_are_strings
 fn roles_add_up_and_the_claim_of_sessions_overrides_their_highest_limit() {
     let limited = |name, sessions| Role { sessions: std::num::NonZeroU32::new(sessions), ..role("roles", name, name) };
     let roles = [limited("A", 3), limited("B", 2), limited("C", 9)].into_iter().collect();
-    let auth = auth().with_licence_claims(LicenceClaims { roles, sessions: Some("max".into()), ..Default::default() });
+    let auth = auth_with(reading(LicenceClaims { roles, sessions: Some("max".into()), ..Default::default() }));
     let limit_of = |claims| log_in(&auth, claims).unwrap().session_limit().map(u32::from);
 
     assert_eq!(
@@ -199,9 +215,10 @@ fn token_is_outdated_only_if_its_login_has_settled_a_right_that_is_gone() {
         now.is_token_outdated(&user)
     };
 
-    assert!(is_outdated(auth().with_limits(true), with(&writer).with_limits(true)));
-    assert!(is_outdated(auth().with_limits(true), auth()));
-    assert!(is_outdated(auth(), auth().with_limits(true)));
+    let with_writer = reading(LicenceClaims { roles: [writer.clone()].into_iter().collect(), ..Default::default() });
+    assert!(is_outdated(with_script(), auth_with(AuthOptions { has_limits: true, ..with_writer })));
+    assert!(is_outdated(with_script(), auth()));
+    assert!(is_outdated(auth(), with_script()));
     assert!(is_outdated(with(&writer), with(&role("roles", "pro", "NYSE"))));
     assert!(!is_outdated(auth(), with(&writer)));
     assert!(!is_outdated(with(&writer), with(&Role { entitlements: Vec::new(), ..writer.clone() })));
@@ -223,15 +240,17 @@ fn token_without_a_grant_reads_only_what_is_public() {
 
 #[test]
 fn script_for_rights_decides_alone_about_a_token_without_allow() {
-    let auth = auth().with_limits(true);
+    let auth = with_script();
     let user = auth.apply_limit(log_in(&auth, json!({})).unwrap(), vec!["ticker:A".parse().unwrap()]);
     assert_eq!(["ticker:A", "ticker:B"].map(|topic| user.may_join(topic, Access::Token).is_ok()), [true, false]);
 }
 
 #[test]
 fn key_without_scopes_reads_only_its_list_and_ends_when_that_shrinks() {
-    let listing =
-        |topics: &str| auth().with_reader_keys(&[("soon-old".to_owned(), [topics.parse().unwrap()].into())].into());
+    let listing = |topics: &str| {
+        let reader_keys = [("soon-old".to_owned(), [topics.parse().unwrap()].into())].into();
+        auth_with(AuthOptions { reader_keys, ..Default::default() })
+    };
     let device = |auth: Auth| auth.api_key("the-secret-of-soon-old", NOW).unwrap();
     assert!(device(auth()).may_join("ticker:A", Access::Token).is_err());
 
@@ -245,7 +264,7 @@ fn token_needs_a_user_wherever_users_are_limited_or_recorded() {
     let lightweight = |auth: &Auth, role: &str| auth.token(&hs256(&json!({"exp": NOW + 60, "roles": role})), NOW);
     let limited = Role { sessions: std::num::NonZeroU32::new(1), ..role("roles", "limited", "NYSE") };
     let with_role = with_roles(&config(), [limited]);
-    let counting = auth().counting_users(true);
+    let counting = auth_with(AuthOptions { counts_users: true, ..Default::default() });
 
     for refusal in [lightweight(&with_role, "limited"), lightweight(&counting, "other")] {
         assert!(refusal.unwrap_err().to_string().contains("claim \"sub\" is missing"));
@@ -254,7 +273,7 @@ fn token_needs_a_user_wherever_users_are_limited_or_recorded() {
 }
 
 fn with_claim(name: &str) -> Auth {
-    auth().with_licence_claims(LicenceClaims { entitlements: Some(name.into()), ..Default::default() })
+    auth_with(reading(LicenceClaims { entitlements: Some(name.into()), ..Default::default() }))
 }
 
 #[test]
@@ -303,11 +322,11 @@ fn rsa_key_verifies_only_the_listed_algorithms() {
 
     for (alg, padding) in paddings {
         let token = signed_with_rsa(alg, padding);
-        Auth::new(&config).token(&token, NOW).unwrap();
-        let refusal = Auth::new(&config).with_rsa_algorithms(vec![RsaAlgorithm::RS256]).token(&token, NOW).unwrap_err();
+        Auth::new(&config, AuthOptions::default()).token(&token, NOW).unwrap();
+        let refusal = with_rsa(&config, vec![RsaAlgorithm::RS256]).token(&token, NOW).unwrap_err();
         assert!(refusal.to_string().contains("auth.jwt.rsa_algorithms"), "{refusal}");
 
-        let listed = Auth::new(&config).with_rsa_algorithms(vec![RsaAlgorithm::from_name(alg).unwrap()]);
+        let listed = with_rsa(&config, vec![RsaAlgorithm::from_name(alg).unwrap()]);
         listed.token(&token, NOW).unwrap();
         assert!(listed.token(&signed_with_rsa(alg, &signature::RSA_PKCS1_SHA256), NOW).is_err());
         assert!(listed.token(&signed_with_rsa("RS256", &signature::RSA_PKCS1_SHA256), NOW).is_err());
@@ -328,7 +347,7 @@ fn key_set_can_bind_an_rsa_key_to_ps256() {
         let mut config = defaults();
         config.jwt.jwks_file = Some(file.path().into());
 
-        let auth = Auth::new(&config).with_rsa_algorithms(both.clone());
+        let auth = with_rsa(&config, both.clone());
         assert_eq!(tokens.each_ref().map(|token| auth.token(token, NOW).is_ok()), expected, "{alg}");
     }
 }

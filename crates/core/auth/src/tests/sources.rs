@@ -75,7 +75,7 @@ impl Fixture {
         let mut config = defaults();
         config.jwt.jwks_url = Some(url);
         config.jwt.jwks_cooldown = cooldown;
-        let auth = Arc::new(Auth::new(&config));
+        let auth = Arc::new(Auth::new(&config, AuthOptions::default()));
         let fixture = Self { signer, auth, cancel, tasks, config };
         fixture.keep(&fixture.auth);
         fixture
@@ -83,7 +83,7 @@ impl Fixture {
 
     fn keep(&self, auth: &Arc<Auth>) {
         let auth = Arc::clone(auth);
-        self.tasks.spawn(update_token_keys(move || Arc::clone(&auth), self.cancel.clone()));
+        self.tasks.spawn(update_token_keys(move || (Arc::clone(&auth), Default::default()), self.cancel.clone()));
     }
 
     fn answers(&self, answer: Answer) {
@@ -200,10 +200,10 @@ async fn reload_keeps_fetched_keys_of_same_url() {
     eventually("the keys are fetched", async || fixture.code(&token("rsa")).await == "ok").await;
     let mut config = fixture.config.clone();
     config.jwt.leeway = Duration::from_secs(1);
-    let renewed = fixture.auth.with_config(&config);
+    let renewed = fixture.auth.reloaded(&config, AuthOptions::default());
     assert!(renewed.token(&token("rsa"), unix_now()).is_ok());
     config.jwt.jwks_url = Some("https://id.example/jwks.json".to_owned());
-    let elsewhere = fixture.auth.with_config(&config);
+    let elsewhere = fixture.auth.reloaded(&config, AuthOptions::default());
     assert_eq!(elsewhere.token(&token("rsa"), unix_now()).map(drop), Err(AuthError::KeysUnavailable));
 }
 
@@ -214,10 +214,10 @@ async fn changed_key_files_are_read_again() {
     std::fs::copy(file("rsa.pub.pem"), &path).unwrap();
     let mut config = defaults();
     config.jwt.pem = vec![PemConfig { file: path.clone(), ..pem_config("rsa.pub.pem", None) }];
-    let auth = Arc::new(Auth::new(&config));
+    let auth = Arc::new(Auth::new(&config, AuthOptions::default()));
     let (tasks, cancel) = (TaskTracker::new(), CancellationToken::new());
     let kept = Arc::clone(&auth);
-    tasks.spawn(update_token_keys(move || Arc::clone(&kept), cancel.clone()));
+    tasks.spawn(update_token_keys(move || (Arc::clone(&kept), Default::default()), cancel.clone()));
     assert!(auth.token(&minted("rsa.pem", None), NOW).is_ok());
     // An operator who empties or deletes the file wants to revoke its keys.
     std::fs::write(&path, "").unwrap();
