@@ -15,22 +15,11 @@ const DAY_US: i64 = Interval::Day.micros();
 /// How long the bars of each interval stay in the store. `None`: for ever.
 pub type BarAges = PerInterval<Option<Duration>>;
 
-/// The times before which the bars of each interval are too old.
-///
-/// `newest` is the row with the newest bars of the symbol, and `days` are its rows with bars of a day. Only days with quotes count. So a wrong clock, of the
-/// server or of a publisher, cannot make all bars too old at once.
-#[must_use]
-pub fn expired_before(newest: Bytes, days: Vec<Bytes>, ages: &BarAges) -> PerInterval<Option<i64>> {
-    let (seconds, _) = CompactBars::from_rows(Interval::Second, [newest.clone()]);
-    let (days, _) = CompactBars::from_rows(Interval::Day, days.into_iter().chain([newest]));
-    let days = CompactBars::unite(vec![days], i64::MIN..i64::MAX, usize::MAX);
-    let end =
-        seconds.iter().next_back().map_or(i64::MIN, |newest| newest.start.saturating_add(Interval::Second.micros()));
-    days.expired_in_days(end, ages)
-}
-
 impl CompactBars {
-    /// The same for the daily bars of a symbol and the end of its newest second.
+    /// The times before which the bars of each interval are too old. These are the daily bars of a symbol, and `end` is
+    /// the end of its newest second.
+    ///
+    /// Only days with quotes count. So a wrong clock, of the server or of a publisher, cannot make all bars too old at once.
     #[must_use]
     pub fn expired_in_days(&self, end: i64, ages: &BarAges) -> PerInterval<Option<i64>> {
         ages.map(|age| before(self, end, i64::try_from(age?.as_micros()).ok()?))

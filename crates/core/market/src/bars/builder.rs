@@ -389,12 +389,6 @@ impl<B: SeriesBar> BarBuilder<B> {
         self.symbols.contains(symbol)
     }
 
-    pub(super) fn is_restored(&mut self, symbol: &Symbol) -> bool {
-        // A symbol without room or without this series has no bars, so there is nothing to restore.
-        let is_refused = !self.has_room() || !self.is_built_for(symbol);
-        self.is_restored || self.symbols.get_mut(symbol).map_or(is_refused, |bars| bars.saving.is_restored)
-    }
-
     /// The same for one symbol.
     pub(super) fn set_symbol_restored(&mut self, symbol: &Symbol) {
         // A symbol without bars gets an empty entry, so that it is not read again and again.

@@ -62,7 +62,7 @@ pub(crate) mod worker;
 /// The tap name under which bars are sent to the next owner of a symbol.
 pub(crate) const STATE_NAME: &str = "bars";
 
-pub use age::{BarAges, expired_before};
+pub use age::BarAges;
 pub use archive::{expired_row_keys, row_bars, row_keys, row_start};
 pub use binary::BarRecords;
 pub use compact::CompactBars;
@@ -76,4 +76,4 @@ pub use series_bar::{AnyBar, BarPrice, BarPriceError, SeriesBar};
 pub(crate) use symbol::Revised;
 pub use tickwire_quotes::{AcceptedPeriod, Amount, Bar, Interval, IntervalError, TradeBar, TradeTotals};
 pub use wire::{decode_answer, decode_series_answer, encode_answer, encode_series_answer};
-pub use worker::{Bars, BarsConfig, BarsWorkers, SentBars};
+pub use worker::{Bars, BarsConfig, BarsWorkers};

@@ -1,9 +1,6 @@
 //! Queries and their answers.
 
-use super::{
-    AnyBar, Bar, BarPrice, DayRange, Interval, SeriesBar, TradeTotals,
-    timed::{TimedBar, merge_bars},
-};
+use super::{AnyBar, Bar, BarPrice, DayRange, Interval, SeriesBar, TradeTotals};
 
 /// The parameters of a query.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -63,35 +60,5 @@ impl SeriesAnswer {
 impl From<BarsAnswer> for SeriesAnswer {
     fn from(prices: BarsAnswer) -> Self {
         Self { prices, totals: None }
-    }
-}
-
-impl BarsQuery {
-    /// The query for the shorter bars from which the answer can be [merged](BarsAnswer::merge), for nodes of an earlier version. `None` if these nodes
-    /// have the interval.
-    #[must_use]
-    pub fn of_source(self) -> Option<Self> {
-        let interval = self.interval.source();
-        let length = self.interval.micros();
-        let aligned = |time: i64| time.saturating_add(length - 1).div_euclid(length).saturating_mul(length);
-        let parts = usize::try_from(length / interval.micros()).unwrap_or(usize::MAX);
-        (interval < self.interval).then(|| Self {
-            interval,
-            from: self.from.map(aligned),
-            to: self.to.map(aligned),
-            limit: self.limit.saturating_mul(parts),
-        })
-    }
-}
-
-impl BarsAnswer {
-    /// Merges shorter bars into the bars of a query.
-    #[must_use]
-    pub fn merge(self, query: BarsQuery) -> Self {
-        let length = query.interval.micros();
-        let bars = self.bars.into_iter().map(TimedBar::untimed);
-        let merged = merge_bars(bars, |time| time.div_euclid(length).saturating_mul(length));
-        let bars = merged[merged.len().saturating_sub(query.limit)..].iter().map(|timed| timed.bar);
-        Self { bars: bars.collect(), ..self }
     }
 }

@@ -447,26 +447,6 @@ fn bars_answer_round_trips() {
     assert_eq!(decode_answer(encode_answer(&answer)).unwrap(), answer);
 }
 
-/// The node that has the bars can be of an earlier version.
-#[test]
-fn longer_bars_are_merged_from_shorter_ones() {
-    let prices: Vec<_> = (0..500).map(|index| (index * 13 * SECOND, 100 + (index as u128 * 37) % 50)).collect();
-    let mut builder = part(&prices, false);
-    for (interval, parts) in [(Interval::FiveSeconds, 5), (Interval::QuarterHour, 15), (Interval::Hour, 60)] {
-        let query = BarsQuery { interval, from: Some(1_000 * SECOND), to: Some(4_000 * SECOND), limit: 3 };
-        let source = query.of_source().unwrap();
-        assert_eq!(source.limit, 3 * parts);
-        let mut answer = |BarsQuery { interval, from, to, limit }: BarsQuery| BarsAnswer {
-            bars: builder.bars(&symbol("X"), interval, from.unwrap(), to.unwrap(), limit),
-            ..BarsAnswer::default()
-        };
-        let merged = answer(source).merge(query);
-        assert_eq!(merged, answer(query), "{interval}");
-    }
-    let released = BarsQuery { interval: Interval::Minute, from: None, to: None, limit: 3 };
-    assert_eq!(released.of_source(), None);
-}
-
 #[test]
 fn intervals_parse_by_name() {
     assert_eq!("1m".parse(), Ok(Interval::Minute));

@@ -96,17 +96,6 @@ pub struct Bars<B: SeriesBar = Bar> {
     hasher: RandomState,
     /// The bars that are on their way to new owners. The market sends one message at a time.
     unconfirmed: Arc<Mutex<HashMap<Symbol, Bytes>>>,
-    /// Symbols whose bars were sent to their new owners. `None` until somebody asks for them.
-    sent: Arc<Mutex<Option<Vec<SentBars>>>>,
-}
-
-/// The bars of a symbol were sent to its new owner.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SentBars {
-    /// The symbol.
-    pub symbol: Symbol,
-    /// Whether the new owner has confirmed them.
-    pub is_taken: bool,
 }
 
 /// The state that a worker shares with the handle.
@@ -209,7 +198,7 @@ impl<B: SeriesBar> Bars<B> {
             let thread = std::thread::Builder::new().name(format!("{name}-{index}"));
             workers.threads.push(thread.spawn(move || supervise(&lanes[index], index, back_off))?);
         }
-        Ok((Self { lanes, hasher: RandomState::new(), unconfirmed: Arc::default(), sent: Arc::default() }, workers))
+        Ok((Self { lanes, hasher: RandomState::new(), unconfirmed: Arc::default() }, workers))
     }
 
     /// The bars of a symbol, with their sums if they have any.
@@ -317,12 +306,6 @@ impl<B: SeriesBar> Bars<B> {
         self.for_each_builder(BarBuilder::save_again);
     }
 
-    /// The symbols whose bars were sent to other nodes since the last call.
-    #[must_use]
-    pub fn take_sent(&self) -> Vec<SentBars> {
-        self.sent.lock().replace(Vec::new()).unwrap_or_default()
-    }
-
     /// Whether this node has bars of a symbol in memory.
     #[must_use]
     pub fn has(&self, symbol: &Symbol) -> bool {
@@ -352,13 +335,6 @@ impl<B: SeriesBar> Bars<B> {
             later.prepend_past(&mut past);
         }
         builder.lock().revisions.add(symbol);
-    }
-
-    /// Those of the given symbols whose saved bars are not restored.
-    #[must_use]
-    pub fn not_restored(&self, mut symbols: Vec<Symbol>) -> Vec<Symbol> {
-        symbols.retain(|symbol| !self.lanes[self.lane_of(symbol)].builder.lock().is_restored(symbol));
-        symbols
     }
 
     /// Records that the saved bars of a symbol are restored, or that it has none.
@@ -461,9 +437,6 @@ impl<B: SeriesBar> UpdateTap for Bars<B> {
         let unconfirmed = self.unconfirmed.lock().remove(symbol).filter(|_| !is_taken);
         if let Some(Ok(bars)) = unconfirmed.map(|state| decode_symbol(state, &lane.bounds)) {
             lane.builder.lock().take_back(symbol, bars);
-        }
-        if let Some(sent) = &mut *self.sent.lock() {
-            sent.push(SentBars { symbol: symbol.clone(), is_taken });
         }
     }
 

@@ -104,12 +104,6 @@ impl BarImport {
         self.bars.iter().enumerate().find_map(|(index, any)| Some((index, reason(any.bar.start)?)))
     }
 
-    /// Whether a price is zero or negative.
-    #[must_use]
-    pub fn has_sign(&self) -> bool {
-        self.bars.iter().any(|any| !any.bar.low.is_positive())
-    }
-
     /// What may be wrong in bars that can be imported.
     pub fn doubts(&self, hours: Option<&MarketHours>) -> impl Iterator<Item = &'static str> {
         /// Trades that set no prices can move the average a little beyond low and high.
@@ -205,20 +199,6 @@ impl BarImport {
     fn replaces(&self, start: i64) -> bool {
         let kept = self.kept.get(self.kept.partition_point(|kept| kept.end <= start));
         self.replaced.as_ref().is_some_and(|time| time.contains(&start)) && kept.is_none_or(|kept| start < kept.start)
-    }
-
-    /// One replacement for each period between the kept times. Together they have the effect of this one.
-    #[must_use]
-    pub fn periods(&self) -> Vec<Self> {
-        let time = self.time();
-        let starts = [time.start].into_iter().chain(self.kept.iter().map(|kept| kept.end.max(time.start)));
-        let ends = self.kept.iter().map(|kept| kept.start.min(time.end)).chain([time.end]);
-        let period = |(start, end)| {
-            let mut bars: Vec<_> = newest_first(&self.bars, &(start..end)).collect();
-            bars.reverse();
-            Self { interval: self.interval, bars, replaced: Some(start..end), kept: Vec::new() }
-        };
-        starts.zip(ends).filter(|(start, end)| start < end).map(period).collect()
     }
 
     /// The starts that the import can change in its own interval.

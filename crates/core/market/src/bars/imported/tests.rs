@@ -89,10 +89,7 @@ proptest! {
                 }
             } else {
                 let import = BarImport { interval: Interval::Minute, bars, replaced, kept: Vec::from_iter(kept) };
-                // An owner of an earlier version gets the periods one by one.
-                for part in if kind == 3 && distance > 20 { import.periods() } else { vec![import.clone()] } {
-                    owner.import(&part);
-                }
+                owner.import(&import);
                 prop_assert_eq!(owner.import(&import), 0, "a repeat changes no row");
             }
             for interval in Interval::ALL.into_iter().filter(|it| *it >= Interval::Minute && distance % 2 == 0) {

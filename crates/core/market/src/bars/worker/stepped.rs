@@ -15,7 +15,7 @@ fn series<B: SeriesBar>(config: &BarsConfig, apply: Apply<B>) -> Bars<B> {
     let lane = Lane::new(config, &BarPrices::default(), apply);
     // A closed queue still takes updates, but never lets its worker wait.
     lane.queue.close();
-    Bars { lanes: Arc::new([lane]), hasher: RandomState::new(), unconfirmed: Arc::default(), sent: Arc::default() }
+    Bars { lanes: Arc::new([lane]), hasher: RandomState::new(), unconfirmed: Arc::default() }
 }
 
 impl<B: SeriesBar> Bars<B> {
