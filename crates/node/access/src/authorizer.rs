@@ -1,4 +1,5 @@
-//! The questions that the core asks about guards and `auth.logic`. The extension for scripts answers them.
+//! The interface through which a node asks guards and the script of `auth.logic`. The extension for scripts implements
+//! it.
 
 use std::{fmt, net::IpAddr, sync::Arc};
 
@@ -26,7 +27,8 @@ pub trait Authorizer: Send + Sync + fmt::Debug {
         topic: &'a str,
     ) -> BoxFuture<'a, Result<(), GuardRefusal>>;
 
-    /// Asks whether a client may follow a topic. It stays a member until the result is dropped, or until `expel` is called.
+    /// Asks whether a client may follow a topic. It stays a member until the result is dropped, or until `expel` is
+    /// called.
     fn follow<'a>(
         self: Arc<Self>,
         guard: &'a str,
@@ -35,7 +37,8 @@ pub trait Authorizer: Send + Sync + fmt::Debug {
         expel: Box<dyn Fn() + Send>,
     ) -> BoxFuture<'a, Result<Box<dyn fmt::Debug + Send + Sync>, GuardRefusal>>;
 
-    /// Whether a client that cannot wait for a guard may use its topics. `None` while the node does not have the guard.
+    /// Whether a client may use the topics of a guard although it has not joined them, because its protocol cannot wait
+    /// for a script. `None` while the node does not have the guard.
     fn admits_without_join(&self, guard: &str, principal: &Principal) -> Option<bool>;
 
     /// Asks whether a message may be sent. `decided` gets the payload to send, in the order of the questions.
@@ -47,7 +50,8 @@ pub trait Authorizer: Send + Sync + fmt::Debug {
         decided: Box<dyn FnOnce(Result<Payload, GuardRefusal>) + Send>,
     );
 
-    /// Whether a check depends on this state. Clients cannot change it then, even if they have joined under other settings.
+    /// Whether a check depends on this state. Clients cannot change it then, even if they have joined under other
+    /// settings.
     fn trusts(&self, topic: &str) -> bool;
 
     /// Whether clients may not read this state either.
@@ -67,7 +71,7 @@ impl GuardedClient {
     }
 }
 
-/// A message whose protocol does not say whether it is JSON. The guard chooses between its bytes and its parsed form.
+/// A message whose protocol does not say whether it is JSON. The guard can take its bytes or its parsed form.
 #[derive(Debug)]
 pub struct UntypedMessage<'a> {
     pub topic: &'a str,

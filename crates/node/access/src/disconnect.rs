@@ -1,4 +1,4 @@
-//! Closes the connections that an operator selects, on any node, and the connections whose API key was withdrawn.
+//! Closes the connections that an operator selects, on any node, and the connections whose API key was revoked.
 
 mod catch_up;
 pub mod wire;
@@ -28,7 +28,7 @@ pub use self::catch_up::OVERLAP;
 use super::gate;
 use crate::settings::SettingsHandle;
 
-/// The disconnects that wait for the link of a site. A link that is further behind reads the log.
+/// The disconnects that wait for the link to an edge node. A link that is further behind reads the log.
 pub const WAITING_MAX: usize = 256;
 
 /// The disconnects in the log. Each takes about 200 bytes.
@@ -46,7 +46,7 @@ pub enum Clients {
     Id(Arc<str>),
 }
 
-/// A request to another node or to a site.
+/// A request to another node or to an edge node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Disconnect {
     /// With the version for the [log](DisconnectLog).
@@ -62,7 +62,7 @@ pub struct Selection {
     pub ids: HashSet<Arc<str>>,
 }
 
-/// The connections of devices, which belong to a higher layer.
+/// Connections that an extension holds outside of the socket workers, such as those of devices.
 pub trait Sessions: Send + Sync {
     /// The number of sessions that this node holds.
     fn count(&self) -> usize;
@@ -82,7 +82,7 @@ pub struct Disconnects {
     log: Mutex<DisconnectLog<Clients>>,
     started_at: Instant,
     new_peers: NewPeers,
-    /// For the links of sites. It is written while the log is locked, so that both agree.
+    /// Each new disconnect, for the links to edge nodes. It is written while the log is locked, so that both agree.
     pub news: broadcast::Sender<Disconnect>,
 }
 
@@ -112,7 +112,7 @@ impl Disconnects {
         handlers.on_linked(move |peer| disconnects.new_peers.add(peer));
     }
 
-    /// Catches up with new peers, and closes the sockets that a disconnect has missed.
+    /// Catches up with new peers, and closes the sockets that were still logging in when their user was disconnected.
     pub async fn run(self: Arc<Self>, cancel: CancellationToken) {
         let revocations = Arc::clone(&self.settings.load().fixed.revocations);
         let close_late_sockets = async {
@@ -147,7 +147,7 @@ impl Disconnects {
         Some(Ok(()))
     }
 
-    /// Closes all connections of this node whose rights have ended.
+    /// Closes all connections of this node whose permissions have been revoked.
     pub fn close_ended(&self) {
         let settings = self.settings.load();
         settings.fixed.revocations.check_all(|principal| settings.end_of(principal));
@@ -176,7 +176,7 @@ impl Disconnects {
             Disconnect::Clients(clients, version) => {
                 let mut log = self.log.lock();
                 if log.add(clients.clone(), *version, self.uptime()) {
-                    // The node may have no links of sites.
+                    // The node may have no links to edge nodes.
                     let _ = self.news.send(request.clone());
                     drop(log);
                     self.close_here(std::slice::from_ref(clients));

@@ -1,7 +1,8 @@
 //! Temporary refusals for the `EventSource` of browsers.
 //!
-//! After any response other than 200 with the type `text/event-stream`, a browser gives up for good (HTML standard, section 9.2.3). So a temporary
-//! refusal becomes a stream that says when to come back, gives the reason in the event `close`, and ends. The browser then connects again.
+//! After any response other than 200 with the type `text/event-stream`, a browser gives up for good (HTML standard,
+//! section 9.2.3). So a temporary refusal becomes a stream that says when to come back, gives the reason in the event
+//! `close`, and ends. The browser then connects again.
 
 use axum::{
     body::Body,

@@ -15,7 +15,7 @@ use tokio::sync::watch;
 
 use crate::{admission::SocketPermit, authorizer::GuardRefusal};
 
-/// Why a client is not let in: by its credentials, by a script, or by own code.
+/// Why a client is not let in: by its credentials, by a script, or by custom code.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Denied {
     #[error(transparent)]
@@ -26,7 +26,7 @@ pub enum Denied {
     Hook(#[from] HookRefusal),
 }
 
-/// Why the connect hook of a program does not let a client in. The error of a hook is only in the log.
+/// Why the connect hook of custom code does not let a client in. The error of a hook is only in the log.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum HookRefusal {
     /// With the reason that the hook has given.
@@ -68,7 +68,8 @@ impl Denied {
     }
 }
 
-/// A socket may send five new tokens at once and then one a second, because verifying a token costs as much as a hundred messages.
+/// A socket may send five new tokens at once and then one a second, because verifying a token costs as much as a
+/// hundred messages.
 const TOKEN_LIMIT: RateLimit = RateLimit::every(Duration::from_secs(1), 5);
 
 /// The owner of a socket, which the server keeps with the socket.
@@ -79,13 +80,13 @@ pub struct SocketOwner {
     connect_token: Option<AuthToken>,
     /// Whether the client polls. It cannot receive binary messages then.
     is_polling: bool,
-    /// Set when a worker takes the socket, if its user is limited or recorded.
+    /// Set when a worker takes the socket, if its user's sessions are limited or recorded.
     pub(super) session: OnceLock<Box<dyn SocketSession>>,
     /// Counts the socket as long as it lives.
     _permit: SocketPermit,
 }
 
-/// What a socket tells the session of its user. Sessions depend on the settings, which are above this module.
+/// Tells the session of a user about its socket. It is a trait because `sessions` imports this module.
 pub(super) trait SocketSession: Send + Sync + std::fmt::Debug {
     fn renewed(&self, principal: &Principal);
 
@@ -110,7 +111,7 @@ pub struct SocketWatchlists {
     pub usage: Mutex<WatchlistUsage>,
     /// Changes with each new token.
     pub renewals: watch::Sender<()>,
-    /// The lists take turns, because their events together could overflow the outbox.
+    /// The lists take turns, because their events together could overflow the send queue of the socket.
     pub sending: tokio::sync::Mutex<()>,
 }
 
@@ -138,7 +139,7 @@ impl SocketOwner {
         }
     }
 
-    /// The user of the socket, with the rights of the newest token.
+    /// The user of the socket, with the permissions of the newest token.
     pub fn principal(&self) -> Arc<Principal> {
         Arc::clone(&self.credential.lock().principal)
     }

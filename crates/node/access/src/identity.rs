@@ -1,4 +1,5 @@
-//! Identifies the clients of sockets, reads and own routes: by the program's connect hook, or by their token or API key.
+//! Identifies the clients of sockets, reads and custom routes: by the connect hook of custom code, or by their token or
+//! API key.
 
 use std::net::SocketAddr;
 
@@ -23,7 +24,7 @@ pub trait ConnectHook: Send + Sync + std::fmt::Debug {
 pub struct Unidentified<'a> {
     pub head: &'a Parts,
     pub peer: SocketAddr,
-    /// The token of a socket. It comes before the headers.
+    /// The token of a socket. It takes precedence over the headers.
     pub token: Option<&'a str>,
     /// The parameters of a socket. `None` for the whole query.
     pub params: Option<&'a Params>,

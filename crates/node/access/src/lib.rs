@@ -1,4 +1,4 @@
-//! Decides which clients are admitted, and which rights they have.
+//! Decides which clients are admitted, and which permissions they have.
 
 #![allow(missing_docs, missing_debug_implementations, reason = "only the crates of a node use these items")]
 

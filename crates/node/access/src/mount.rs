@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use percent_encoding::percent_decode_str;
 use tickwire_channels::MountLimits;
 use tickwire_config::{Config, SocketMount};
 use tickwire_runtime::part_settings;
@@ -25,15 +24,6 @@ pub enum Transport {
     LongPoll,
 }
 
-/// A client library of Yjs with its own protocol.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub enum Library {
-    /// `y-websocket`: one document, whose name is in the path.
-    YWebsocket(String),
-    /// `@hocuspocus/provider`: many documents, whose names are in the messages.
-    Hocuspocus,
-}
-
 impl Mount {
     /// All mounts of a configuration.
     pub fn all(config: &Config) -> Vec<Arc<Self>> {
@@ -44,8 +34,8 @@ impl Mount {
         config.sockets.iter().enumerate().map(mount).collect()
     }
 
-    /// The mount and transport of a path. Empty segments do not count, because `new Socket("/socket/")` of phoenix.js asks for
-    /// `/socket//websocket`.
+    /// The mount and transport of a path. Empty segments do not count, because `new Socket("/socket/")` of phoenix.js
+    /// asks for `/socket//websocket`.
     pub fn find(mounts: &[Arc<Self>], path: &str) -> Option<(Arc<Self>, Transport)> {
         let (mount, transport) = path.trim_end_matches('/').rsplit_once('/')?;
         let mount = mounts.iter().find(|candidate| segments(&candidate.rules.path).eq(segments(mount)))?;
@@ -55,22 +45,6 @@ impl Mount {
             _ => return None,
         };
         is_enabled.then(|| (Arc::clone(mount), transport))
-    }
-
-    /// The mount of a path at which clients of Yjs connect, and the library that they use.
-    pub fn find_documents(mounts: &[Arc<Self>], path: &str) -> Option<(Arc<Self>, Library)> {
-        mounts.iter().find_map(|mount| {
-            let rest = |base: &Option<String>| path.strip_prefix(base.as_deref()?)?.strip_prefix('/');
-            let library = if let Some(name) = rest(&mount.rules.y_websocket).filter(|name| !name.is_empty()) {
-                // y-websocket writes the name as it is, and browsers encode the characters that a path cannot contain.
-                Library::YWebsocket(percent_decode_str(name).decode_utf8().ok()?.into_owned())
-            } else if mount.rules.hocuspocus.as_deref() == Some(path.trim_end_matches('/')) {
-                Library::Hocuspocus
-            } else {
-                return None;
-            };
-            Some((Arc::clone(mount), library))
-        })
     }
 }
 
@@ -88,7 +62,7 @@ mod tests {
     #[test]
     fn path_selects_mount_and_transport() {
         let sockets = r#"socket=[{path="/socket"}, {path="/a/b", longpoll=false}]"#.to_owned();
-        let config = Config::load(Sources { sets: vec![sockets], ..Sources::default() }).unwrap();
+        let config = Config::load(Sources { sets: vec![sockets], ..Sources::default() }, &[]).unwrap();
         let mounts = Mount::all(&config);
         let seen = |path: &str| Mount::find(&mounts, path).map(|(mount, transport)| (mount.key.clone(), transport));
         for (path, expected) in [

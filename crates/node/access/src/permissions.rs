@@ -1,9 +1,11 @@
 //! Decides whether an identity may read or write a name, for every protocol and route.
 //!
-//! The settings give each name exactly one [`Gate`], even a name that no `[[channel]]` rule covers, and [`Gate::authorize`] compares it with the
-//! credentials. No other module reads the topics of a token. Scripts are asked afterwards, and can only refuse more.
+//! The settings give each name exactly one [`Gate`], even a name that no `[[channel]]` rule covers, and
+//! [`Gate::authorize`] compares it with the credentials. No other module reads the topics of a token. Scripts are asked
+//! afterwards, and can only refuse more.
 //!
-//! Publishing quotes, administration and commands to devices do not depend on a topic. They need only a scope, which [`Principal`] checks.
+//! Publishing quotes, administration and commands to devices do not depend on a topic. They need only a scope, which
+//! [`Principal`] checks.
 
 use tickwire_auth::{AuthError, Identity, MissingPermission, Principal};
 use tickwire_channels::SocketInfo;
@@ -22,7 +24,7 @@ pub const FORBIDDEN: AuthError = AuthError::Forbidden(MissingPermission::Join);
 pub enum Actor<'a> {
     Client(&'a Principal),
     /// An edge node, with its key. A reload may have removed the key.
-    Site(Option<&'a SiteKey>),
+    EdgeNode(Option<&'a SiteKey>),
     /// A part of this node, or an operator on the admin port.
     Server,
 }
@@ -48,8 +50,8 @@ pub struct Gate {
     pub(super) write: Access,
     /// Whether a script guards the topic or relies on its content.
     pub(super) has_script: bool,
-    /// Whether code decides by the client's identity who gets in. It may turn visitors away, so the topic is not simply
-    /// public, and credentials need a grant.
+    /// Whether a script or custom code decides who gets in. It may refuse anonymous clients, so the topic does not
+    /// count as public, and a token must allow it explicitly.
     pub(super) is_screened: bool,
     /// Whether the entitlements or roles of the present reader cover the name.
     pub(super) is_granted: bool,
@@ -113,8 +115,8 @@ impl Gate {
             (Actor::Client(client), Action::Read | Action::ReadForCode) => self.client_reads(client, name),
             (Actor::Client(client), Action::Send) => self.client_sends(client, name),
             (Actor::Client(client), Action::Publish) => self.client_publishes(client, name),
-            (Actor::Site(Some(key)), _) if self.admits_site(key, action, name) => Ok(()),
-            (Actor::Site(_), _) => Err(FORBIDDEN),
+            (Actor::EdgeNode(Some(key)), _) if self.admits_edge_node(key, action, name) => Ok(()),
+            (Actor::EdgeNode(_), _) => Err(FORBIDDEN),
         }
     }
 
@@ -143,7 +145,8 @@ impl Gate {
         }
     }
 
-    /// Credentials need a grant for all that they do in a topic that is not simply public.
+    /// In a topic that is not public, a client with credentials may do only what they allow, even if the rule says
+    /// `anyone`.
     fn access_for(self, client: &Principal, access: Access) -> Access {
         let is_public = self.join == Access::Anyone && !self.is_screened;
         if access == Access::Anyone && !is_public && *client.identity() != Identity::Anonymous {
@@ -153,7 +156,7 @@ impl Gate {
         }
     }
 
-    /// `auth.publish = "open"` gives everyone the scope, but must not lead past a script.
+    /// `auth.publish = "open"` gives everyone the scope, but must not bypass a script.
     fn client_publishes(self, client: &Principal, name: &str) -> Result<(), AuthError> {
         client.may_publish()?;
         if self.has_script && !client.is_server() {
@@ -163,7 +166,7 @@ impl Gate {
         client.check_limit(name)
     }
 
-    fn admits_site(self, key: &SiteKey, action: Action, name: &str) -> bool {
+    fn admits_edge_node(self, key: &SiteKey, action: Action, name: &str) -> bool {
         match (self.content, action) {
             (Content::MarketData, Action::Read) => is_listed(&key.allow, name),
             // A catch-all of another kind can own the name of a ticker, but an edge node would not apply it to quotes.
@@ -184,8 +187,9 @@ impl Gate {
     }
 }
 
-/// The only client that may use a topic, apart from API keys with the scope `devices`. Rights on patterns of topics do not reach such a topic, and neither do
-/// API keys that can read everything. But a token can allow to send to users.
+/// The only client that may use a topic, apart from API keys with the scope `devices`. Patterns in a token do not grant
+/// such a topic, and neither do API keys that can read everything. The exception is that a token can allow sending to
+/// users.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TopicOwner<'a> {
     /// `device:ID/…` belongs to the device with this name.

@@ -1,8 +1,8 @@
-//! Rights that end while their client is connected: by a disconnect, or because a reload withdraws an API key or reads
-//! tokens differently.
+//! Permissions that end while their client is connected: by a disconnect, or because a reload revokes an API key or
+//! reads tokens differently.
 //!
-//! Each disconnect begins a new generation, and each client carries the generation in which it was identified. So a disconnect also reaches a client
-//! that is between its login and its first topic.
+//! Each disconnect begins a new generation, and each client carries the generation in which it was identified. So a
+//! disconnect also reaches a client that is between its login and its first topic.
 
 use std::{
     collections::BTreeMap,
@@ -23,24 +23,25 @@ use tokio::sync::Notify;
 /// At least this many disconnected users are remembered. Only logins that are under way need them.
 const USERS_MIN: usize = 50_000;
 
-/// Why the rights of a client have ended before its credential expired.
+/// Why the permissions of a client have ended before its credential expired.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RightsEnd {
     Disconnected,
     KeyWithdrawn,
-    /// The client gets the rights that its token has now by logging in again, as after an expiry.
+    /// The client gets the permissions that its token has now by logging in again, as after an expiry.
     TokenOutdated,
 }
 
-/// The disconnects of this node, and the connections that wait for the end of their rights.
+/// The disconnects of this node, and the connections that watch for a revocation.
 #[derive(Debug)]
 pub struct Revocations {
     generation: AtomicU64,
-    /// The generation that the last disconnect of a user has begun. When the first table is full, it replaces the second one.
+    /// The generation that the last disconnect of a user has begun. When the first table is full, it replaces the
+    /// second one.
     users: RwLock<[HashMap<Box<str>, u64>; 2]>,
     watched: Mutex<BTreeMap<WatchKey, Arc<Watched>>>,
     last_watch: AtomicU64,
-    /// Notified by a door that finds a socket whose rights have ended.
+    /// Notified by a protocol that finds an open socket whose permissions have ended.
     pub has_late_socket: Notify,
 }
 
@@ -54,7 +55,7 @@ struct Watched {
     waker: AtomicWaker,
 }
 
-/// Reports the end of a client's rights to a connection that no worker serves.
+/// Reports a revocation to a connection that no worker serves.
 #[derive(Debug)]
 pub struct RightsWatch {
     revocations: Arc<Revocations>,
@@ -95,7 +96,7 @@ impl Default for Revocations {
 }
 
 impl Revocations {
-    /// Notes that a client is identified now. Call it before a script reads the client's rights.
+    /// Notes that a client is identified now. Call it before a script reads the client's permissions.
     pub fn identified(&self, principal: Principal) -> Principal {
         principal.with_generation(self.generation())
     }
@@ -105,7 +106,8 @@ impl Revocations {
         self.generation.load(Ordering::Acquire)
     }
 
-    /// Whether the user was disconnected after this client was identified. A user can have the name of a server's key, so servers are exempt.
+    /// Whether the user was disconnected after this client was identified. A user can have the name of a server's key,
+    /// so servers are exempt.
     pub fn is_disconnected(&self, principal: &Principal) -> bool {
         let identified = principal.generation();
         if identified == 0 || identified == self.generation() || principal.is_server() {
@@ -115,7 +117,7 @@ impl Revocations {
         self.users.read().iter().find_map(|users| users.get(&**name)).is_some_and(|began| *began > identified)
     }
 
-    /// Ends the rights of all clients with this name that were identified until now.
+    /// Ends the permissions of all clients with this name that were identified until now.
     pub(super) fn disconnect(&self, user: &str) {
         {
             let [newer, older] = &mut *self.users.write();
@@ -136,7 +138,7 @@ impl Revocations {
         all.iter().for_each(|watched| watched.check(&end_of));
     }
 
-    /// `None` for a client without a name, whose rights only expire.
+    /// `None` for a client without a name, whose permissions only expire.
     pub(super) fn watch(
         self: &Arc<Self>,
         principal: &Principal,

@@ -1,4 +1,4 @@
-//! The streaming connections of users over all protocols, whose sessions are limited in the whole cluster and recorded.
+//! Limits and records the sessions of users, over all streaming protocols and in the whole cluster.
 //!
 //! A protocol holds a [`UserSession`] for each connection. [`SessionLimit`] groups them and decides which end, and this
 //! module sends its requests.
@@ -23,7 +23,7 @@ use tickwire_market::Moment;
 use tickwire_presence::{Allowance, ConnectionId, Excess, Precedence, SessionLimit, UserConnection};
 use tickwire_pubsub::{
     NodeId,
-    requests::{CallError, Handlers, PeerClient},
+    requests::{Handlers, PeerClient},
 };
 use tickwire_runtime::{metrics, metrics::Counted, telemetry};
 use tokio::sync::Notify;
@@ -66,7 +66,7 @@ impl SessionOrigin {
     }
 }
 
-/// Keeps the records, in a higher layer. Its methods do not block.
+/// Writes the records of sessions. The crate that owns the log implements it. Its methods do not block.
 pub trait SessionRecorder: Send + Sync {
     /// Returns the id of the record, if there is room for one.
     fn start(&self, principal: &Principal, entitlements: &[Box<str>], origin: SessionOrigin) -> Option<u64>;
@@ -92,14 +92,15 @@ pub struct UserSessions {
 struct State {
     open: HashMap<ConnectionId, OpenSession>,
     limit: SessionLimit,
-    /// The view of the cluster can lag behind the links, and a check must reach the peer whose link has caused it.
+    /// The peers to ask. A new link starts a check, which must include that peer although the view of the cluster may
+    /// not have it yet.
     linked: BTreeSet<NodeId>,
 }
 
 struct OpenSession {
     user: Arc<str>,
     origin: SessionOrigin,
-    /// As it was when it opened.
+    /// The state of the connection when it opened.
     connection: UserConnection,
     record: Option<Box<OpenRecord>>,
     limited: CancellationToken,
@@ -139,7 +140,8 @@ impl UserSessions {
         }
     }
 
-    /// Starts a session whose connection watches [`UserSession::limited`]. `None` if the client has no user, or is neither limited nor recorded.
+    /// Starts a session whose connection watches [`UserSession::limited`]. `None` if the client has no user, or is
+    /// neither limited nor recorded.
     pub fn start(self: &Arc<Self>, principal: &Principal, origin: SessionOrigin) -> Option<UserSession> {
         self.start_with(principal, origin, || {})
     }
@@ -169,7 +171,7 @@ impl UserSessions {
         }
 
         let id = ConnectionId { started_us: Moment::now().unix_us, random: fastrand::u64(..) };
-        let precedence = Precedence::new(self.settings.load().extra.sessions.on_limit, origin.can_be_abandoned);
+        let precedence = Precedence::new(self.settings.load().config.sessions.on_limit, origin.can_be_abandoned);
         let connection = UserConnection {
             logins: principal.login().into_iter().collect(),
             client: client.map(|name| short_digest(name.as_bytes())),
@@ -197,7 +199,7 @@ impl UserSessions {
     pub fn records_requests_of(&self, principal: &Principal) -> bool {
         principal.user().is_some()
             && self.recorder.get().is_some()
-            && self.settings.load().extra.sessions.record_requests
+            && self.settings.load().config.sessions.record_requests
     }
 
     /// Records that a single request has read prices. It does not count towards the limit.
@@ -251,15 +253,16 @@ impl UserSessions {
 
     fn allowance_of(&self, principal: &Principal) -> Option<Allowance> {
         let settings = self.settings.load();
-        let sessions = principal.session_limit().or(settings.extra.sessions.limit)?;
-        Some(Allowance { sessions, connections: settings.extra.sessions.connections_per_login })
+        let sessions = principal.session_limit().or(settings.config.sessions.limit)?;
+        Some(Allowance { sessions, connections: settings.config.sessions.connections_per_login })
     }
 
     fn apply_token(&self, state: &mut State, id: ConnectionId, principal: &Principal) {
         let Some(OpenSession { user, connection, .. }) = state.open.get(&id) else { return };
         let Some(allowance) = self.allowance_of(principal) else { return state.limit.remove(user, id) };
 
-        // Without a claim, each token is a login. Another tab can still arrive with the first one, or with the newest.
+        // Without `login_claim`, each token counts as a login. Another browser tab of this session can connect with its
+        // first token or with its newest one, so both are remembered.
         let mut connection = connection.clone();
         connection.logins.extend(principal.login());
         connection.logins.dedup();
@@ -325,9 +328,7 @@ impl UserSessions {
         let peers = self.state.lock().linked.clone();
         let request = ListSessions(check.queries.clone());
         let answers = join_all(peers.iter().map(|peer| self.peers.ask(peer, &request, DEADLINE))).await;
-        // Older nodes have no sessions, so there is no point in asking them again.
-        let answers = answers.into_iter().filter(|answer| *answer != Err(CallError::NotUnderstood));
-        let answers: Vec<_> = answers.map(Result::ok).collect();
+        let answers: Vec<_> = answers.into_iter().map(Result::ok).collect();
         let excess = self.state.lock().limit.end_check(&check, &answers, self.started_at.elapsed());
         excess.into_iter().for_each(|(id, cause)| self.close(id, cause));
     }

@@ -9,16 +9,16 @@ use std::{net::IpAddr, num::NonZeroU32, sync::Arc, time::Duration};
 
 use arc_swap::ArcSwap;
 use http::HeaderMap;
-use tickwire_auth::{Auth, AuthError, Identity, LicenceClaims, Principal, TokenError, is_credential};
+use tickwire_auth::{Auth, AuthError, AuthOptions, Identity, LicenceClaims, Principal, TokenError, is_credential};
 use tickwire_config::{
-    Access, AnonymousRights, AuthConfig, ChannelKind, ChannelRule, Config, DevKey, DocConfig, Settings, StateConfig,
+    Access, AnonymousRights, AuthConfig, ChannelKind, ChannelRule, Config, DevKey, DocConfig, StateConfig,
 };
 use tickwire_market::{Delays, Instruments, Symbol};
 use tickwire_pubsub::Pattern;
 use tokio::sync::watch;
 
 pub use self::{
-    core_rules::CoreRules,
+    core_rules::{CoreChannel, CoreKind, CoreRules, limit_sessions},
     routes::{Precedence, Route, TopicTypePattern},
 };
 use self::{entitlements::Groups, routes::Routes};
@@ -31,7 +31,8 @@ use crate::{
     topic_names::DEVICE_PREFIX,
 };
 
-/// The settings of the room with the events of the cluster. Its history is kept for a week after the end of all nodes.
+/// The settings of the room with the events of the cluster. Its history is kept for a week after all nodes have
+/// stopped.
 pub static EVENTS_ROOM: RoomRule =
     RoomRule { broadcast: Vec::new(), echo: Vec::new(), history: 1_000, history_keep: Duration::from_hours(7 * 24) };
 
@@ -40,14 +41,14 @@ pub static EVENTS_ROOM: RoomRule =
 pub struct SettingsHandle {
     current: Arc<ArcSwap<ActiveSettings>>,
     reloads: watch::Sender<()>,
-    /// Held from the reading of the settings in force until they are replaced.
+    /// Lock it before you read the settings that you will replace, so that two reloads cannot undo each other.
     pub changing: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl SettingsHandle {
-    pub fn new(snapshot: ActiveSettings) -> Self {
+    pub fn new(settings: ActiveSettings) -> Self {
         Self {
-            current: Arc::new(ArcSwap::from_pointee(snapshot)),
+            current: Arc::new(ArcSwap::from_pointee(settings)),
             reloads: watch::Sender::new(()),
             changing: Arc::default(),
         }
@@ -63,12 +64,12 @@ impl SettingsHandle {
         Arc::ptr_eq(&self.current.load(), settings)
     }
 
-    pub fn replace(&self, snapshot: Arc<ActiveSettings>) {
-        self.current.store(snapshot);
+    pub fn replace(&self, settings: Arc<ActiveSettings>) {
+        self.current.store(settings);
         self.reloads.send_replace(());
     }
 
-    /// Reports the end of a client's rights, also one that has happened since its login.
+    /// Reports when a client's permissions are revoked, even if that has already happened since its login.
     pub fn watch_rights(&self, principal: &Principal) -> Option<RightsWatch> {
         self.load().fixed.revocations.watch(principal, |principal| self.load().end_of(principal))
     }
@@ -83,40 +84,38 @@ impl SettingsHandle {
 #[derive(Debug)]
 pub struct ActiveSettings {
     pub config: Config,
-    /// The settings that the released struct [`Config`] has no fields for.
-    pub extra: Settings,
     pub auth: Arc<Auth>,
-    /// The rights of clients without a token.
+    /// The permissions of clients without a token.
     pub anonymous: AnonymousRights,
-    /// At an edge node, the rules of the core. They allow nothing until the core has sent them.
+    /// At an edge node, the rules of the core cluster. They allow nothing until it has sent them.
     pub core_rules: Option<Arc<CoreRules>>,
     /// `auth.logic`
     pub rights_script: Option<Arc<str>>,
     pub mounts: Vec<Arc<Mount>>,
-    /// All `[[channel]]` entries. [`channel_of`](Self::channel_of) finds the entry of a topic.
+    /// All `[[channel]]` rules. [`channel_of`](Self::channel_of) finds the rule of a topic.
     pub channels: Vec<ChannelSetting>,
-    /// The rules of the program's own channels, in their order. Only Phoenix clients can use their topics.
+    /// The rules of custom channels, in their order. Only Phoenix clients can use their topics.
     pub own_channels: Vec<ChannelRule>,
     pub fixed: FixedParts,
     /// The instruments of the file, and those of their delayed copies.
     pub instruments: Arc<Instruments>,
-    /// `market.delay`. An edge node has that of the core.
+    /// `market.delay`. An edge node has that of the core cluster.
     pub delays: Delays,
     /// Whether any symbol is delayed, by this cluster or by its vendor.
     pub has_delays: bool,
-    /// The groups that tokens can grant. `None` if entitlements are turned off.
+    /// The groups of instruments to which tokens can be entitled. `None` if entitlements are turned off.
     groups: Option<Groups>,
-    /// `books.join`, as the core narrows it at an edge node.
+    /// `books.join`, which the core cluster can restrict further at an edge node.
     books_join: Access,
     routes: Routes,
     /// The rule of the room with the events of the cluster.
     events: Arc<RoomRule>,
 }
 
-/// The parts of a snapshot that no reload changes.
+/// The parts of the active settings that no reload changes.
 #[derive(Debug, Clone)]
 pub struct FixedParts {
-    /// The patterns of the program's own channels.
+    /// The patterns of custom channels.
     pub own_patterns: Vec<Pattern>,
     pub has_connect_hook: bool,
     pub topic_types: Vec<TopicTypePattern>,
@@ -124,7 +123,7 @@ pub struct FixedParts {
     pub authorizer: Arc<dyn Authorizer>,
 }
 
-/// A `[[channel]]` entry, ready for use.
+/// A `[[channel]]` rule, ready for use.
 #[derive(Debug)]
 pub struct ChannelSetting {
     pub rule: ChannelRule,
@@ -132,11 +131,11 @@ pub struct ChannelSetting {
     pub gate: Gate,
     /// The settings of the rooms, if the kind is `room`.
     pub room: Option<Arc<RoomRule>>,
-    /// The script that each way into its topics must ask.
+    /// The script that must admit a client to its topics, whatever the protocol.
     pub guard: Option<Arc<str>>,
 }
 
-/// The settings of a `[[channel]]` entry for its rooms.
+/// The settings of a `[[channel]]` rule for its rooms.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RoomRule {
     /// Events that are sent to everyone else in the room.
@@ -150,15 +149,9 @@ pub struct RoomRule {
 }
 
 impl ActiveSettings {
-    pub fn new(
-        config: Config,
-        settings: Settings,
-        core_rules: Option<Arc<CoreRules>>,
-        auth: Arc<Auth>,
-        fixed: FixedParts,
-    ) -> Self {
+    pub fn new(config: Config, core_rules: Option<Arc<CoreRules>>, auth: Arc<Auth>, fixed: FixedParts) -> Self {
         let mounts = Mount::all(&config);
-        let configured = &settings.own_channels;
+        let configured = &config.own_channels;
         let rule = |pattern| {
             let rule = configured.iter().find(|rule| rule.pattern == pattern);
             rule.cloned().unwrap_or_else(|| ChannelRule::of_own_channel(pattern))
@@ -166,38 +159,31 @@ impl ActiveSettings {
         let mut own_channels: Vec<_> = fixed.own_patterns.iter().cloned().map(rule).collect();
         let (channels, routes) = match core_rules.as_deref() {
             None => {
-                let guards = &settings.channel_guards;
+                let guards = &config.channel_guards;
                 let setting = |rule| ChannelSetting::new(rule, guards.get(&rule.pattern.to_string()).cloned());
-                (
-                    config.channels.iter().map(setting).collect(),
-                    Routes::new(&config, &settings, &fixed.topic_types, &own_channels),
-                )
+                (config.channels.iter().map(setting).collect(), Routes::new(&config, &fixed.topic_types, &own_channels))
             }
             Some(core) => {
-                let (rules, guards): (Vec<_>, Vec<_>) =
-                    core_rules::channels(&config, &settings, core).into_iter().unzip();
+                let (rules, guards): (Vec<_>, Vec<_>) = core_rules::channels(&config, core).into_iter().unzip();
                 let absent = core_rules::narrow_own_channels(&mut own_channels, core);
                 let routes = Routes::at_edge(&rules, &fixed.topic_types, &own_channels, absent);
                 (rules.iter().zip(guards).map(|(rule, guard)| ChannelSetting::new(rule, guard)).collect(), routes)
             }
         };
-        let delays = core_rules.as_deref().map_or(&settings.delays, |core| &core.delays);
-        let delays = delays.for_instruments(&settings.instruments);
-        let claims = licence_claims(&settings, core_rules.as_deref());
+        let delays = core_rules.as_deref().map_or(&config.delays, |core| &core.delays);
+        let delays = delays.for_instruments(&config.instruments);
+        let claims = licence_claims(&config, core_rules.as_deref());
         Self {
-            groups: claims.grants_topics().then(|| Groups::of(&settings.instruments)),
-            books_join: core_rules
-                .as_deref()
-                .map_or(settings.books_join, |core| core_rules::books_join(&settings, core)),
-            instruments: settings.instruments.with_copies(&delays),
-            has_delays: !delays.is_empty() || settings.instruments.iter().any(|(_, it)| !it.feed_delay.is_zero()),
+            groups: claims.grants_topics().then(|| Groups::of(&config.instruments)),
+            books_join: core_rules.as_deref().map_or(config.books_join, |core| core_rules::books_join(&config, core)),
+            instruments: config.instruments.with_copies(&delays),
+            has_delays: !delays.is_empty() || config.instruments.iter().any(|(_, it)| !it.feed_delay.is_zero()),
             delays,
-            anonymous: anonymous(&config, &settings, core_rules.as_deref()),
-            rights_script: rights_script(&settings, core_rules.as_deref()),
+            anonymous: anonymous(&config, core_rules.as_deref()),
+            rights_script: rights_script(&config, core_rules.as_deref()),
             core_rules,
             fixed,
             config,
-            extra: settings,
             auth,
             mounts,
             channels,
@@ -222,12 +208,12 @@ impl ActiveSettings {
         self.core_rules.is_some()
     }
 
-    /// The entry or the part of the server that serves a topic.
+    /// The channel rule or the part of the server that serves a topic.
     pub fn route_of(&self, topic: &str) -> Option<Route> {
         self.routes.find(topic)
     }
 
-    /// The topic type that knows a name, even if an entry owns it.
+    /// The topic type that knows a name, even if a channel rule has taken it.
     pub fn topic_type_route(&self, name: &str) -> Option<Route> {
         self.fixed
             .topic_types
@@ -236,12 +222,12 @@ impl ActiveSettings {
             .map(|names| Route::TopicType(names.topic_type))
     }
 
-    /// The `[[channel]]` entry of a topic. Topics that the server or own code serves have none.
+    /// The `[[channel]]` rule of a topic. Topics that the server or custom code serves have none.
     pub fn channel_of(&self, topic: &str) -> Option<&ChannelSetting> {
         self.entry_on(self.routes.find(topic)?)
     }
 
-    /// The `[[channel]]` entry of a route.
+    /// The `[[channel]]` rule of a route.
     pub fn entry_on(&self, route: Route) -> Option<&ChannelSetting> {
         match route {
             Route::Channel(index) => Some(&self.channels[index]),
@@ -256,7 +242,7 @@ impl ActiveSettings {
         }
     }
 
-    /// The `[[channel]]` entry of a topic for MQTT clients.
+    /// The `[[channel]]` rule of a topic for MQTT clients.
     ///
     /// Devices use names such as `stats/cpu` for their messages. So a catch-all of the kind `topic`
     /// covers these names here. Their messages must stay among MQTT clients.
@@ -271,15 +257,16 @@ impl ActiveSettings {
         }
     }
 
-    /// The route and the plain name of a topic that a device names as `$PREFIX:REST`. `None` if an entry gives that name another meaning.
+    /// The route and the plain name of a topic that a device names as `$PREFIX:REST`. `None` if a channel rule gives
+    /// that name another meaning.
     pub fn device_route<'n>(&self, name: &'n str) -> Option<(Route, &'n str)> {
         let plain = name.strip_prefix(DEVICE_PREFIX)?;
-        let entry = self.channel_of(name);
-        let is_spelled_out = entry.is_some_and(|entry| entry.rule.pattern != Pattern::all());
+        let channel = self.channel_of(name);
+        let is_spelled_out = channel.is_some_and(|channel| channel.rule.pattern != Pattern::all());
         let route = match self.fixed.topic_types.iter().find(|names| names.pattern.matches(plain)) {
             Some(names) if is_spelled_out && names.precedence != Precedence::Reserved => return None,
             Some(names) => Route::TopicType(names.topic_type),
-            None if is_spelled_out || entry.is_some_and(|entry| entry.room.is_some()) => return None,
+            None if is_spelled_out || channel.is_some_and(|channel| channel.room.is_some()) => return None,
             None if self.channel_of(plain).is_some_and(|it| matches!(it.rule.kind, ChannelKind::Topic { .. })) => {
                 return None;
             }
@@ -288,9 +275,10 @@ impl ActiveSettings {
         Some((route, plain))
     }
 
-    /// Whether `limits.max_connection_age` applies to the sockets of the workers. Rebalancing moves fewer of them.
+    /// Whether `limits.max_connection_age` applies to the sockets of the workers. It does not with rebalancing, which
+    /// spreads the load by closing fewer sockets.
     pub fn sockets_have_max_age(&self) -> bool {
-        self.extra.balance.is_none()
+        self.config.balance.is_none()
     }
 
     /// The settings of a room. `None` if the topic is not a room.
@@ -337,13 +325,15 @@ impl ActiveSettings {
     /// Identifies the user of a socket by a token or API key.
     pub async fn identify_token(&self, token: &str, address: IpAddr) -> Result<Principal, Denied> {
         match self.auth.identify_bearer(token).await {
-            // The demo endpoint accepts any text as a token. A text that is not a credential gives the rights of an anonymous client.
+            // The demo endpoint accepts any text as a token. A text that is not a credential gives the permissions of
+            // an anonymous client.
             Err(error) if self.config.demo.enabled && self.is_not_a_credential(&error) => Ok(self.auth.anonymous()),
             outcome => self.apply_rights(outcome?, Some(address)).await,
         }
     }
 
-    /// Identifies a device by its API key or token. Without one, its certificate names it. `None` for an anonymous client without any right.
+    /// Identifies a device by its API key or token. Without one, its certificate names it. `None` for an anonymous
+    /// client without any permission.
     pub async fn identify_device(
         &self,
         token: Option<&str>,
@@ -377,13 +367,13 @@ impl ActiveSettings {
         };
         let patterns = self.fixed.authorizer.rights(script, &principal, address).await?;
         if self.fixed.revocations.is_disconnected(&principal) {
-            // The script may have read the rights that have just ended. The client tries again.
+            // The script may have read permissions that have just been revoked. The client tries again.
             return Err(GuardRefusal::Busy.into());
         }
         Ok(self.auth.apply_limit(principal, patterns))
     }
 
-    /// Why the rights of a client have ended since its login.
+    /// Why the permissions of a client have been revoked since its login, if they have.
     pub fn end_of(&self, principal: &Principal) -> Option<RightsEnd> {
         if self.auth.is_key_withdrawn(principal) {
             return Some(RightsEnd::KeyWithdrawn);
@@ -399,7 +389,8 @@ impl ActiveSettings {
         self.channel_of(topic)?.guard.as_ref()
     }
 
-    /// Asks the guard of a topic whether a client of the HTTP API may read it once. To the script, the client joins and leaves.
+    /// Asks the guard of a topic whether a client of the HTTP API may read it once. To the script, the client joins and
+    /// leaves.
     pub async fn pass_guard(
         &self,
         principal: &Principal,
@@ -410,8 +401,8 @@ impl ActiveSettings {
         Arc::clone(&self.fixed.authorizer).pass(guard, &GuardedClient::new(principal, address), topic).await
     }
 
-    /// Whether a refused token cannot be a credential of this node. If keys for tokens are configured, everything with the form of a token counts as
-    /// a credential.
+    /// Whether a refused token cannot be a credential of this node. If keys for tokens are configured, everything with
+    /// the form of a token counts as a credential.
     fn is_not_a_credential(&self, error: &AuthError) -> bool {
         match error {
             AuthError::KeyUnknown
@@ -442,26 +433,27 @@ impl ChannelSetting {
     }
 }
 
-fn anonymous(config: &Config, settings: &Settings, core_rules: Option<&CoreRules>) -> AnonymousRights {
-    core_rules.map_or(config.auth.anonymous, |core| core_rules::anonymous(config, settings, core))
+fn anonymous(config: &Config, core_rules: Option<&CoreRules>) -> AnonymousRights {
+    core_rules.map_or(config.auth.anonymous, |core| core_rules::anonymous(config, core))
 }
 
-fn rights_script(settings: &Settings, core_rules: Option<&CoreRules>) -> Option<Arc<str>> {
-    core_rules.map_or(&settings.rights_script, |core| &core.rights_script).clone()
+fn rights_script(config: &Config, core_rules: Option<&CoreRules>) -> Option<Arc<str>> {
+    core_rules.map_or(&config.rights_script, |core| &core.rights_script).clone()
 }
 
 /// Whether a limit or a record applies to every user.
-pub fn counts_users(config: &Config, settings: &Settings) -> bool {
+pub fn counts_users(config: &Config) -> bool {
     let limits = &config.limits;
-    settings.sessions.limit.is_some()
-        || settings.sessions.log.is_some()
+    config.sessions.limit.is_some()
+        || config.sessions.has_records
         || limits.connections_per_user.is_some()
         || limits.joins_per_second_per_user.is_some()
 }
 
-/// An edge node has the core's roles and claim of entitlements, and counts their sessions no more generously.
-fn licence_claims(settings: &Settings, core_rules: Option<&CoreRules>) -> LicenceClaims {
-    let own = LicenceClaims { reads_logins: settings.sessions.counts_logins, ..settings.licence_claims.clone() };
+/// An edge node takes the roles and the entitlements claim from the core cluster. It counts several connections as one
+/// session only if the core cluster does so too.
+fn licence_claims(config: &Config, core_rules: Option<&CoreRules>) -> LicenceClaims {
+    let own = LicenceClaims { reads_logins: config.sessions.counts_logins, ..config.licence_claims.clone() };
     let Some(core) = core_rules else { return own };
     let reads_logins = own.reads_logins && !core.limits_connections;
     LicenceClaims { entitlements: core.entitlements_claim.clone(), roles: core.roles.clone(), reads_logins, ..own }
@@ -470,21 +462,25 @@ fn licence_claims(settings: &Settings, core_rules: Option<&CoreRules>) -> Licenc
 /// Verifies the credentials that the node accepts. If no API key is configured, the development key is one of them.
 pub fn new_auth(
     config: &Config,
-    settings: &Settings,
     core_rules: Option<&CoreRules>,
     development_key: Option<&DevKey>,
     before: Option<&Auth>,
 ) -> Auth {
-    let mut accepted = AuthConfig { anonymous: anonymous(config, settings, core_rules), ..config.auth.clone() };
+    let mut accepted = AuthConfig { anonymous: anonymous(config, core_rules), ..config.auth.clone() };
     if let Some(key) = development_key.filter(|_| DevKey::is_wanted(config)) {
         key.allow(&mut accepted);
     }
-    let sites = settings.site_keys.iter().map(|(name, site)| (name.clone(), Arc::clone(&site.allow))).collect();
-    let auth = before.map_or_else(|| Auth::new(&accepted), |before| before.with_config(&accepted));
-    auth.with_licence_claims(licence_claims(settings, core_rules))
-        .counting_users(counts_users(config, settings))
-        .with_reader_keys(&settings.reader_keys)
-        .with_rsa_algorithms(settings.rsa_algorithms.clone())
-        .with_limits(rights_script(settings, core_rules).is_some())
-        .with_sites(sites)
+
+    let options = AuthOptions {
+        licence_claims: licence_claims(config, core_rules),
+        counts_users: counts_users(config),
+        has_limits: rights_script(config, core_rules).is_some(),
+        reader_keys: config.reader_keys.clone(),
+        edge_keys: config.site_keys.iter().map(|(name, key)| (name.clone(), Arc::clone(&key.allow))).collect(),
+        rsa_algorithms: config.rsa_algorithms.clone(),
+    };
+    match before {
+        Some(before) => before.reloaded(&accepted, options),
+        None => Auth::new(&accepted, options),
+    }
 }

@@ -1,4 +1,7 @@
-//! Runs the rule of [`tickwire_cluster::singleton`] for the singletons of own code, scripts and feeds.
+//! Runs singletons: tasks of custom code, scripts and feeds that only one node of the cluster may run at a time.
+//!
+//! [`tickwire_cluster::singleton`] decides which node that is. This module sends its questions, and starts and stops
+//! the tasks.
 
 pub mod wire;
 
@@ -12,17 +15,13 @@ use std::{
 use futures_util::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use parking_lot::Mutex;
 use tickwire_cluster::singleton::{Action, Question, Singleton, Stance, TICK};
-use tickwire_market::Moment;
-use tickwire_pubsub::requests::{CallError, Handlers, PeerClient};
+use tickwire_pubsub::requests::{Handlers, PeerClient};
 use tickwire_runtime::cluster::ClusterMode;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use self::wire::AskForSingleton;
 use crate::settings::SettingsHandle;
-
-/// The beginning of the names of singletons that belong to scripts.
-pub const SCRIPT_PREFIX: &str = "script:";
 
 /// The beginning of the names of singletons that are feeds.
 pub const FEED_PREFIX: &str = "websocket-feed:";
@@ -37,22 +36,27 @@ pub struct Singletons {
     mode: ClusterMode,
     peers: PeerClient,
     elections: Mutex<BTreeMap<String, Weak<Election>>>,
+    reserved_prefixes: Mutex<Vec<&'static str>>,
 }
 
-/// The part of this node in the choice of one singleton's node. It ends when it is dropped.
+/// This node's part in electing the node that runs one singleton. It ends when it is dropped.
 #[derive(Debug)]
 pub struct Election {
     singletons: Arc<Singletons>,
     name: String,
     rule: Mutex<Singleton>,
     view_changed: Notify,
-    /// When another node has last answered that it runs the task.
-    seen_elsewhere: Mutex<Option<Moment>>,
 }
 
 impl Singletons {
     pub fn new(settings: SettingsHandle, mode: ClusterMode, peers: PeerClient) -> Self {
-        Self { settings, mode, peers, elections: Mutex::default() }
+        Self { settings, mode, peers, elections: Mutex::default(), reserved_prefixes: Mutex::new(vec![FEED_PREFIX]) }
+    }
+
+    /// Says that this node can get singletons with this prefix at any time, so that other nodes keep asking it about
+    /// them.
+    pub fn reserve_prefix(&self, prefix: &'static str) {
+        self.reserved_prefixes.lock().push(prefix);
     }
 
     /// Answers the questions of other nodes.
@@ -64,14 +68,13 @@ impl Singletons {
         let singletons = Arc::clone(self);
         handlers.serve(move |from, AskForSingleton(name)| {
             let election = singletons.elections.lock().get(&name).and_then(Weak::upgrade);
-            // A node can get a script or a feed at any time, so it must be asked again.
-            let may_get_it = name.starts_with(SCRIPT_PREFIX) || name.starts_with(FEED_PREFIX);
+            let may_get_it = singletons.reserved_prefixes.lock().iter().any(|prefix| name.starts_with(prefix));
             let without = if may_get_it { Stance::Yields } else { Stance::Unknown };
             ready(election.map_or(without, |election| election.rule.lock().answer(from)))
         });
     }
 
-    /// Makes a singleton known. The node does not want it before [`Election::run`].
+    /// Enters the election of a singleton. The node is not a candidate before [`Election::run`].
     pub fn enter(self: &Arc<Self>, name: &str) -> Arc<Election> {
         let rule = Mutex::new(Singleton::new(self.peers.local().clone()));
         let election = Arc::new(Election {
@@ -79,7 +82,6 @@ impl Singletons {
             name: name.to_owned(),
             rule,
             view_changed: Notify::new(),
-            seen_elsewhere: Mutex::default(),
         });
         let mut elections = self.elections.lock();
         elections.retain(|_, known| known.strong_count() > 0);
@@ -87,7 +89,8 @@ impl Singletons {
         election
     }
 
-    /// With `cluster.require`, a node that misses others is not ready. It may be on the smaller side of a split.
+    /// With `cluster.require`, a node that misses others is not ready. It may be on the smaller side of a network
+    /// partition.
     fn has_required_nodes(&self) -> bool {
         let settings = self.settings.load();
         let cluster = &settings.config.cluster;
@@ -96,8 +99,8 @@ impl Singletons {
 }
 
 impl Election {
-    /// Starts the task whenever the rule gives it to this node. The task must end when its token is cancelled. Returns when `ending` is
-    /// cancelled and the task has ended.
+    /// Starts the task whenever the rule gives it to this node. The task must end when its token is cancelled. Returns
+    /// when `ending` is cancelled and the task has ended.
     pub async fn run(&self, ending: &CancellationToken, start: impl Fn(CancellationToken) -> BoxFuture<'static, ()>) {
         let Self { singletons, name, rule, view_changed, .. } = self;
         let mut questions = FuturesUnordered::new();
@@ -130,7 +133,7 @@ impl Election {
                 return;
             }
             tokio::select! {
-                Some((question, stance)) = questions.next() => self.answered(question, stance),
+                Some((question, stance)) = questions.next() => rule.lock().answered(question, stance, Instant::now()),
                 () = &mut run => {
                     tracing::info!(singleton = name, "singleton has ended on this node");
                     run = pending().boxed();
@@ -143,25 +146,8 @@ impl Election {
         }
     }
 
-    /// When another node was last seen to run the task, if that was after the previous call.
-    pub fn take_seen_elsewhere(&self) -> Option<Moment> {
-        self.seen_elsewhere.lock().take()
-    }
-
-    fn answered(&self, question: Question, stance: Option<Stance>) {
-        if stance == Some(Stance::Runs) {
-            *self.seen_elsewhere.lock() = Some(Moment::now());
-        }
-        self.rule.lock().answered(question, stance, Instant::now());
-    }
-
     fn ask(&self, question: Question) -> BoxFuture<'static, (Question, Option<Stance>)> {
         let answer = self.singletons.peers.ask(&question.node, &AskForSingleton(self.name.clone()), DEADLINE);
-        let stance = |answer| match answer {
-            Ok(stance) => Some(stance),
-            Err(CallError::NotUnderstood) => Some(Stance::Unknown),
-            Err(CallError::Request(_)) => None,
-        };
-        async move { (question, stance(answer.await)) }.boxed()
+        async move { (question, answer.await.ok()) }.boxed()
     }
 }

@@ -1,4 +1,4 @@
-//! The names of the topics that the server serves itself. No `[[channel]]` entry applies to them.
+//! The names of the topics that the server serves itself. No `[[channel]]` rule applies to them.
 
 pub use tickwire_rooms::INTERNAL_PREFIX;
 
@@ -14,16 +14,14 @@ pub const OF_COPIES: &str = ":delayed";
 /// The events of the cluster.
 pub const CLUSTER_EVENTS: &str = "events:cluster";
 
-/// The beginning of the topics of the shared states of own code.
+/// The beginning of the topics of the shared states of custom code.
 pub const OWN_STATE_PREFIX: &str = "app-state:";
 
-/// The state with the versions of all scripts. One prefix would be the relay of a room.
+/// The state with the versions of all scripts. The internal prefix is doubled, because topics with a single one relay
+/// the messages of rooms.
 pub const SCRIPTS_STATE: &str = "\u{1}\u{1}logic";
 
-/// The beginning of the states with the turns and the receipts of scripts.
-pub const CALLS_PREFIX: &str = "\u{1}\u{1}logic:";
-
-/// The state that says how far the core has published the queues of sites.
+/// The state that says how far the core cluster has published the queued messages of each edge node.
 pub const SITES_STATE: &str = "\u{1}\u{1}sites";
 
 /// The events of devices, for API keys with the scope `devices`.

@@ -20,8 +20,8 @@ use crate::metrics;
 /// The number of jobs that may wait. Work that is refused is tried again later by its owner.
 const JOBS_MAX: usize = 1_024;
 
-/// Sockets and quotes come first when the processor is busy. This still leaves a quarter of a core next to one busy thread. At the lowest priority,
-/// a busy node would save nothing for many seconds.
+/// Sockets and quotes come first when the processor is busy. This still leaves a quarter of a core next to one busy
+/// thread. At the lowest priority, a busy node would save nothing for many seconds.
 const NICE: i32 = 5;
 
 type Job = Box<dyn FnOnce() + Send>;

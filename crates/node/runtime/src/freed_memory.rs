@@ -8,7 +8,8 @@ use std::hint::black_box;
 
 use tokio::{runtime::Handle, task::JoinSet};
 
-/// A thread looks after so many allocations above 1 KiB (the option `generic_collect`), which take half a millisecond.
+/// mimalloc collects the unused pages of a thread after this many allocations above 1 KiB (its option
+/// `generic_collect`). Making them takes half a millisecond.
 const ALLOCATIONS: usize = 10_000;
 const ALLOCATION_BYTES: usize = 2 << 10;
 

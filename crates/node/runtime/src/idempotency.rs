@@ -15,7 +15,8 @@ pub use self::cluster::IdempotencyKeys;
 
 /// How long a finished request is remembered.
 const AGE_MAX: Duration = Duration::from_secs(600);
-/// How long an unfinished request usually blocks its key. After that its node or client must have failed, and the key can be claimed again.
+/// How long an unfinished request usually blocks its key. After that its node or client must have failed, and the key
+/// can be claimed again.
 pub const UNFINISHED_MAX: Duration = Duration::from_secs(30);
 /// How many keys are remembered. Beyond that the oldest eighth is forgotten.
 const KEYS_MAX: usize = 100_000;
@@ -44,7 +45,8 @@ struct KeyState {
     done: bool,
 }
 
-/// The fingerprint of a request. `head` must have the lengths of its parts, because different splits of the same bytes must have different fingerprints.
+/// The fingerprint of a request. `head` must have the lengths of its parts, because the same bytes, divided
+/// differently, must have different fingerprints.
 pub fn fingerprint(head: &str, payload: &[u8]) -> [u8; 32] {
     let digest = digest(&SHA256, &[head.as_bytes(), payload].concat());
     std::array::from_fn(|index| digest.as_ref()[index])

@@ -1,7 +1,7 @@
 //! The number of threads of a node and their cores, from the section `[runtime]` and the machine.
 //!
-//! A node has three kinds of threads: socket workers write to clients, the threads of tokio read requests and apply quotes, and compute threads
-//! derive bars. The operating system divides the cores among them.
+//! A node has three kinds of threads: socket workers write to clients, the threads of tokio read requests and apply
+//! quotes, and compute threads derive bars. The operating system divides the cores among them.
 
 use std::{num::NonZeroUsize, sync::Arc};
 
@@ -27,7 +27,8 @@ impl Machine {
     }
 }
 
-/// The threads of a node. Call [`of`](Self::of) on a thread that is not pinned, because it only sees the cores of the calling thread.
+/// The threads of a node. Call [`of`](Self::of) on a thread that is not pinned, because it only sees the cores of the
+/// calling thread.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Layout {
     cores: usize,
@@ -57,8 +58,8 @@ impl Layout {
         }
     }
 
-    /// Threads for requests, gRPC streams, feeds and timers. There is one for each core, because the thread that receives quotes also applies
-    /// them.
+    /// Threads for requests, gRPC streams, feeds and timers. There is one for each core, because the thread that
+    /// receives quotes also applies them.
     #[must_use]
     pub fn io_threads(&self) -> usize {
         self.cores
@@ -84,7 +85,8 @@ impl Layout {
         self.pins.get(worker.checked_rem(self.pins.len())?).copied()
     }
 
-    /// Pins a worker's thread to its core when it starts. If the system refuses, this is logged and the worker runs on any core.
+    /// Pins a worker's thread to its core when it starts. If the system refuses, this is logged and the worker runs on
+    /// any core.
     pub(crate) fn on_worker_start(&self) -> Option<Arc<dyn Fn(usize) + Send + Sync>> {
         if self.pins.is_empty() {
             return None;

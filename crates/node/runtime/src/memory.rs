@@ -5,13 +5,13 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Memory that the process may use, in bytes: the limit of its control groups or the memory of the machine, whichever is less. Beyond the limit
-/// the kernel kills the process.
+/// Memory that the process may use, in bytes: the limit of its control groups or the memory of the machine, whichever
+/// is less. Beyond the limit the kernel kills the process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MemoryUsage {
     pub limit: u64,
-    /// Used memory that the kernel cannot reclaim. It is more than the process itself uses, because it includes socket buffers in the kernel and
-    /// other processes below the same limit.
+    /// Used memory that the kernel cannot reclaim. It is more than the process itself uses, because it includes socket
+    /// buffers in the kernel and other processes below the same limit.
     pub used: u64,
 }
 
@@ -34,7 +34,8 @@ pub struct ResidentMemory {
     pub allocated: u64,
 }
 
-/// For regular measurements. `telemetry::resident_bytes` knows the sum on more systems, but does not work under valgrind.
+/// For regular measurements. `telemetry::resident_bytes` knows the sum on more systems, but does not work under
+/// valgrind.
 #[inline(never)] // `make guard` finds it by its name.
 pub fn resident() -> Option<ResidentMemory> {
     let status = fs::read_to_string("/proc/self/status").ok()?;
@@ -43,7 +44,8 @@ pub fn resident() -> Option<ResidentMemory> {
     Some(ResidentMemory { files, allocated: kibibytes("VmRSS:", &status)?.saturating_sub(files) })
 }
 
-/// The memory of socket buffers in the kernel, in the control group of the process. `None` without version 2 of control groups.
+/// The memory of socket buffers in the kernel, in the control group of the process. `None` without version 2 of control
+/// groups.
 #[inline(never)] // `make guard` finds it by its name.
 pub fn socket_buffers() -> Option<u64> {
     let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
@@ -86,8 +88,9 @@ const VERSION_1: Layout = Layout {
     reclaimable: "total_inactive_file",
 };
 
-/// The limits of the groups in a line of `/proc/self/cgroup`, which is `0::PATH` in version 2 and `NUMBER:CONTROLLERS:PATH` in version 1. Parent
-/// groups may have limits too. In a container the path may be the one on the host, where most folders do not exist. Those are skipped.
+/// The limits of the groups in a line of `/proc/self/cgroup`, which is `0::PATH` in version 2 and
+/// `NUMBER:CONTROLLERS:PATH` in version 1. Parent groups may have limits too. In a container the path may be the one on
+/// the host, where most directories do not exist. Those are skipped.
 fn groups_of(root: &Path, line: &str) -> Vec<MemoryUsage> {
     let mut fields = line.splitn(3, ':').skip(1);
     let (Some(controllers), Some(path)) = (fields.next(), fields.next()) else { return Vec::new() };
@@ -156,9 +159,9 @@ mod tests {
         check(&version_2, (512, 200));
     }
 
-    /// With version 1 a container sees the path on the host but only the folder of its own group.
+    /// With version 1 a container sees the path on the host but only the directory of its own group.
     #[test]
-    fn missing_folders_are_skipped() {
+    fn missing_directories_are_skipped() {
         let version_1 = [
             ("proc/self/cgroup", "5:cpu,cpuacct:/kubepods/a\n4:memory:/kubepods/a\n0::/\n"),
             ("sys/fs/cgroup/memory/memory.limit_in_bytes", "268435456\n"),

@@ -1,5 +1,5 @@
-//! The one budget for the memory of a node. Near its limit the node keeps less history. It then refuses watchlists, then
-//! new symbols, and at last it gives up bars.
+//! The one budget for the memory of a node. Near its limit the node keeps less history. It then refuses watchlists,
+//! then new symbols, and at last it gives up bars.
 
 use std::{
     sync::{
@@ -10,7 +10,7 @@ use std::{
 };
 
 use ::metrics::gauge;
-use tickwire_config::Settings;
+use tickwire_config::Config;
 use tickwire_market::{
     BarsMemory, HistoryShare, Market, Shortage,
     bars::{Bars, TradeBar},
@@ -29,14 +29,17 @@ const SHORTEST_FROM: u64 = 80;
 /// Watchlists get no memory beyond this percentage, so that readers cannot keep publishers out.
 const ROWS_UNTIL: u64 = 70;
 
-/// The rest is for the symbols and clients of a node that stops.
+/// From this percentage on, new symbols are refused. The rest is kept free to take over the symbols and clients of a
+/// node that stops.
 const FULL_FROM: u64 = 85;
 
-/// Symbols grow for days after they were accepted. From these percentages on, their bars give way.
+/// The bars of a symbol keep growing for days after it was accepted. From these percentages on, bars are dropped from
+/// memory.
 const SHORTAGES_FROM: [(u64, Shortage); 3] =
     [(90, Shortage::Exhausted), (93, Shortage::Severe), (96, Shortage::Critical)];
 
-/// Each series of bars can take one such part of the memory before it gives way, and the newest trades and all watchlists these.
+/// Each kind of bars may use an eighth of the memory before it must shrink, recent trades a 16th, and all watchlists a
+/// 32nd.
 const BARS_PARTS: u64 = 8;
 const TRADES_PARTS: u64 = 16;
 const ROWS_PARTS: u64 = 32;
@@ -70,7 +73,8 @@ pub struct Histories {
 #[derive(Debug)]
 pub struct RowBudget {
     rows: AtomicUsize,
-    /// The process keeps the memory of so many rows, even if their lists have ended.
+    /// The highest number of rows. The allocator keeps their memory after their lists have ended, so new rows can reuse
+    /// it.
     peak: AtomicUsize,
     rows_max: AtomicUsize,
 }
@@ -100,7 +104,8 @@ impl RowBudget {
         self.rows.load(Ordering::Relaxed) as u64 * ROW_BYTES
     }
 
-    /// Rows that are admitted but not filled yet are missing in `used`, so they never get more than half of the limit.
+    /// Adapts the limit of rows to the free memory. `used` lacks the rows that are admitted but not filled yet, so rows
+    /// never get more than half of the budget.
     fn follow(&self, used: u64, limit: u64) {
         // Other parts may have taken the memory of the lists that have ended.
         if used >= limit / 100 * SHORTEST_FROM {
@@ -116,17 +121,18 @@ impl RowBudget {
 
 impl MemoryBudget {
     /// `None` if neither the settings nor the system name a limit.
-    pub fn of(settings: &Settings) -> Option<Self> {
-        let limits = settings.memory_limit.into_iter().chain(memory::usage().map(|usage| usage.limit));
+    pub fn of(config: &Config) -> Option<Self> {
+        let limits = config.memory_limit.into_iter().chain(memory::usage().map(|usage| usage.limit));
         limits.min().map(|limit| Self { limit })
     }
 
-    /// One of so many parts of the limit.
+    /// The limit divided by `parts`.
     pub fn part(self, parts: u64) -> usize {
         usize::try_from(self.limit / parts).unwrap_or(usize::MAX)
     }
 
-    /// It depends only on the present use. The process keeps freed memory, so a rule that waits for the use to fall would remove all history.
+    /// What the node may keep. This depends only on the memory in use now: the allocator keeps freed memory, so a rule
+    /// that kept shrinking until the use falls would remove all history.
     fn allowance(self, used: u64) -> Allowance {
         let percent = used.saturating_mul(100) / self.limit.max(1);
         let history = SHORTEST_FROM.saturating_sub(percent) * 100 / (SHORTEST_FROM - SHORT_FROM);

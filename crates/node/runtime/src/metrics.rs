@@ -1,4 +1,4 @@
-//! The names of the metrics that this crate emits, and their descriptions.
+//! The names of the metrics that the crates of a node emit, and their descriptions.
 
 use std::fmt;
 
@@ -8,7 +8,7 @@ use ::metrics::{Gauge, Unit, counter, describe_counter, describe_gauge, describe
 pub(crate) const BUILD_INFO: &str = "tickwire_build_info";
 /// Requests answered on the public port, by `status` and `method`.
 pub const HTTP_REQUESTS: &str = "http_requests_total";
-/// Time from a request's head to its answer's head, by `status` and `method`.
+/// Time from the head of a request to the head of its response, by `status` and `method`.
 pub const HTTP_DURATION: &str = "http_request_duration_seconds";
 /// Calls of the gRPC API, by `method` and `code`.
 pub const GRPC_REQUESTS: &str = "tickwire_grpc_requests_total";
@@ -33,7 +33,8 @@ pub const CLIENTS_LATE: &str = "tickwire_clients_late";
 pub const CLIENT_LAG: &str = "tickwire_client_lag_seconds";
 /// Owned symbols whose market is closed or whose trading is halted by the calendar.
 pub const SYMBOLS_CLOSED: &str = "tickwire_symbols_closed";
-/// Topics of bars, statistics and movers that clients of this node have joined, by `kind` (bars, stats, movers, active).
+/// Topics of bars, statistics and movers that clients of this node have joined, by `kind` (bars, stats, movers,
+/// active).
 pub const DERIVED_TOPICS: &str = "tickwire_derived_topics";
 /// Values of such topics that were not read, because the owner of the symbol did not answer.
 pub const DERIVED_UNREAD: &str = "tickwire_derived_unread_total";
@@ -67,7 +68,8 @@ pub const MEMORY_PART: &str = "tickwire_memory_part_bytes";
 pub(crate) const MEMORY_BUDGET: &str = "tickwire_memory_budget_bytes";
 /// The share of its history that the node keeps in memory.
 pub(crate) const MEMORY_HISTORY: &str = "tickwire_memory_history_ratio";
-/// Spans of traces, by `outcome` (recorded, sent, failed). Those that are neither sent nor failed after a minute were dropped.
+/// Spans of traces, by `outcome` (recorded, sent, failed). Those that are neither sent nor failed after a minute were
+/// dropped.
 pub(crate) const SPANS: &str = "tickwire_spans_total";
 /// How late a timer of the node fires.
 pub const HEARTBEAT_DELAY: &str = "tickwire_heartbeat_delay_seconds";
@@ -81,10 +83,6 @@ pub const BALANCE_CLOSED: &str = "tickwire_balance_closed_total";
 pub const USER_SESSIONS: &str = "tickwire_user_sessions";
 /// Users whose sessions wait to be compared with their limit.
 pub const SESSION_CHECKS: &str = "tickwire_session_checks_waiting";
-/// Failed attempts to write session records.
-pub const SESSION_LOG_ERRORS: &str = "tickwire_session_log_errors_total";
-/// Sessions without a record, because too many records were waiting for the disk.
-pub const SESSIONS_UNRECORDED: &str = "tickwire_sessions_unrecorded_total";
 /// Whether the node is ready, 0 or 1.
 pub const READY: &str = "tickwire_ready";
 /// Whether the node is being drained, 0 or 1.
@@ -93,10 +91,6 @@ pub const DRAINING: &str = "tickwire_draining";
 pub const ROOMS: &str = "tickwire_rooms";
 /// Members of rooms that had to join again because they may have missed a message, by `cause`.
 pub const ROOM_INTERRUPTIONS: &str = "tickwire_room_interruptions_total";
-/// Shared states and documents of this node, by `kind` (state, doc).
-pub const SHARED_TOPICS: &str = "tickwire_shared_topics";
-/// The size of the changes and replies of shared topics that wait, by `kind`.
-pub const SHARED_WAITING_BYTES: &str = "tickwire_shared_waiting_bytes";
 /// Jobs that the compute threads run or have waiting.
 pub(crate) const COMPUTE_JOBS: &str = "tickwire_compute_jobs";
 
@@ -124,8 +118,9 @@ pub const STORE_DISK: &str = "tickwire_store_disk_bytes";
 pub const STORE_DISK_FREE: &str = "tickwire_store_disk_free_bytes";
 /// Whether bars are missing or at risk for a `reason`, 0 or 1.
 pub const HISTORY_FAULT: &str = "tickwire_history_fault";
-/// The memory for changes in the journal of the embedded store.
+/// Reads of key ranges that wait for their turn at the embedded store.
 pub const STORE_WAITING_SCANS: &str = "tickwire_store_waiting_scans";
+/// The memory for changes in the journal of the embedded store.
 pub const STORE_UNFOLDED: &str = "tickwire_store_unfolded_bytes";
 /// Bars that imports have added or replaced.
 pub const BARS_IMPORTED: &str = "tickwire_bars_imported_total";
@@ -212,15 +207,11 @@ pub(crate) fn describe() {
     describe_gauge!(ALONE, Unit::Count, "Whether the node sees no other although there should be some");
     describe_gauge!(USER_SESSIONS, Unit::Count, "Sessions of users that are limited or recorded, by protocol");
     describe_gauge!(SESSION_CHECKS, Unit::Count, "Users whose sessions wait to be compared with their limit");
-    describe_counter!(SESSION_LOG_ERRORS, Unit::Count, "Failed attempts to write session records");
-    describe_counter!(SESSIONS_UNRECORDED, Unit::Count, "Sessions that were not recorded because the disk was behind");
     describe_counter!(BALANCE_CLOSED, Unit::Count, "Sockets closed because the node had more than its share");
     describe_gauge!(READY, Unit::Count, "Whether the node is ready");
     describe_gauge!(DRAINING, Unit::Count, "Whether the node is being drained");
     describe_gauge!(ROOMS, Unit::Count, "Rooms whose history is kept");
     describe_counter!(ROOM_INTERRUPTIONS, Unit::Count, "Members of rooms that may have missed a message, by cause");
-    describe_gauge!(SHARED_TOPICS, Unit::Count, "Shared states and documents of this node, by kind");
-    describe_gauge!(SHARED_WAITING_BYTES, Unit::Bytes, "Changes and replies of shared topics that wait, by kind");
     describe_gauge!(COMPUTE_JOBS, Unit::Count, "Jobs that the compute threads run or have waiting");
     tickwire_auth::metrics::describe();
     tickwire_pubsub::metrics::describe();
@@ -233,8 +224,6 @@ pub(crate) fn describe() {
     gauge!(BUILD_INFO, "version" => env!("CARGO_PKG_VERSION")).set(1.0);
     counter!(PANICS).absolute(0);
     counter!(BALANCE_CLOSED).increment(0);
-    counter!(SESSION_LOG_ERRORS).increment(0);
-    counter!(SESSIONS_UNRECORDED).increment(0);
     counter!(DERIVED_UNREAD).increment(0);
     counter!(TLS_RELOADS, "outcome" => "failed").increment(0);
     gauge!(RELOAD_OK).set(1.0);

@@ -4,14 +4,14 @@ use std::{num::NonZeroU32, time::Duration};
 
 use rustix::process::{Resource, Rlimit};
 use tickwire_channels::{MountLimits, WorkersConfig, websocket};
-use tickwire_config::{Config, Settings, SocketMount, StoreSettings};
+use tickwire_config::{Config, SocketMount, StoreSettings};
 use tickwire_market::{AttractionConfig, BooksConfig, bars::BarsConfig};
 use tickwire_store::{EmbeddedConfig, StoreConfig};
 
 use crate::{layout::Layout, memory_budget::MemoryBudget};
 
-/// Raises the soft limit of open files to the hard limit, because each connection needs a file descriptor. Only the binary calls this: a library
-/// must not change the limits of its process.
+/// Raises the soft limit of open files to the hard limit, because each connection needs a file descriptor. Only the
+/// binary calls this: a library must not change the limits of its process.
 pub fn raise_open_files() {
     let limit = rustix::process::getrlimit(Resource::Nofile);
     let raised = Rlimit { current: limit.maximum, maximum: limit.maximum };
@@ -25,37 +25,39 @@ pub fn open_files() -> u64 {
     rustix::process::getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
 }
 
-/// The number of symbols whose bars need at most a quarter of the memory. `None` if the system does not report its memory.
-fn symbols_fitting_memory(settings: &Settings) -> Option<usize> {
+/// The number of symbols whose bars need at most a quarter of the memory. `None` if the system does not report its
+/// memory.
+fn symbols_fitting_memory(config: &Config) -> Option<usize> {
     /// The most memory for the bars of a symbol.
     const SYMBOL_BYTES: u64 = 180 << 10;
-    MemoryBudget::of(settings).map(|memory| usize::try_from(memory.limit / 4 / SYMBOL_BYTES).unwrap_or(usize::MAX))
+    MemoryBudget::of(config).map(|memory| usize::try_from(memory.limit / 4 / SYMBOL_BYTES).unwrap_or(usize::MAX))
 }
 
-/// A node has half as many symbols again before it gives attracted ones back. These must have room, and get bars.
-pub fn attraction(config: &Config, settings: &Settings) -> AttractionConfig {
+/// Limits the symbols that move to the node where their quotes arrive. A node can own 50 % more than the limit before
+/// it gives them back, and all of them need memory for bars.
+pub fn attraction(config: &Config) -> AttractionConfig {
     let mut attraction = AttractionConfig::default();
     let fitting =
-        symbols_fitting_memory(settings).unwrap_or(BarsConfig::default().symbols).min(config.market.symbols_max);
-    attraction.symbols_max = settings.attract_max.min(fitting / 2);
+        symbols_fitting_memory(config).unwrap_or(BarsConfig::default().symbols).min(config.market.symbols_max);
+    attraction.symbols_max = config.attract_max.min(fitting / 2);
     attraction
 }
 
 /// Books cannot shrink when the memory is short, so they get at most a quarter of it.
-pub fn books(settings: &Settings) -> BooksConfig {
-    let share = MemoryBudget::of(settings).map(|memory| memory.part(4));
-    BooksConfig { bytes_max: settings.books.bytes_max.min(share.unwrap_or(usize::MAX)), ..settings.books }
+pub fn books(config: &Config) -> BooksConfig {
+    let share = MemoryBudget::of(config).map(|memory| memory.part(4));
+    BooksConfig { bytes_max: config.books.bytes_max.min(share.unwrap_or(usize::MAX)), ..config.books }
 }
 
-/// The cache and the journal of a folder cannot shrink either, so each gets at most a 16th. An operator who has raised
-/// the cache has planned for it.
-pub fn store(config: &Config, settings: &Settings) -> StoreSettings {
+/// The cache and the journal of the embedded store cannot shrink either, so each gets at most a 16th. An operator who
+/// has raised the cache has planned for it.
+pub fn store(config: &Config) -> StoreSettings {
     let mut store = config.store.clone();
-    if let Some(StoreConfig::Embedded(folder)) = &mut store.place
-        && let Some(memory) = MemoryBudget::of(settings)
-        && folder.cache_bytes <= EmbeddedConfig::new(&folder.path).cache_bytes
+    if let Some(StoreConfig::Embedded(embedded)) = &mut store.place
+        && let Some(memory) = MemoryBudget::of(config)
+        && embedded.cache_bytes <= EmbeddedConfig::new(&embedded.path).cache_bytes
     {
-        folder.cache_bytes = folder.cache_bytes.min(memory.part(16));
+        embedded.cache_bytes = embedded.cache_bytes.min(memory.part(16));
     }
     store
 }
@@ -79,7 +81,8 @@ pub fn trade_bars(config: &Config, layout: &Layout) -> BarsConfig {
 }
 
 pub fn workers(config: &Config, layout: &Layout) -> WorkersConfig {
-    /// The market answers a slow join with local data at its own deadline. The workers' deadline is later and only ends joins that hang.
+    /// The market answers a slow join with local data at its own deadline. The workers' deadline is later and only ends
+    /// joins that hang.
     const JOIN_GRACE: Duration = Duration::from_secs(3);
     WorkersConfig {
         workers: layout.workers(),

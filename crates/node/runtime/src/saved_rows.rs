@@ -26,12 +26,14 @@ pub trait SavedRows: Send + Sync + std::fmt::Debug {
     /// The store has certainly lost changes, perhaps also some that the node no longer has.
     fn mark_losses(&self) {}
 
-    /// Whether new rows are saved although the store has reached its limit. They replace others or are bounded in another way.
+    /// Whether new rows are saved although the store has reached its limit. That is safe if they replace others, or
+    /// have another bound.
     fn is_saved_when_full(&self) -> bool {
         false
     }
 
-    /// Says before each save whether the store lacks room for further rows. Only parts that [can hold rows back](Self::can_hold_back) need this.
+    /// Tells the part before each save whether the store lacks room for further rows. Only parts that [can hold rows
+    /// back](Self::can_hold_back) need this.
     fn hold_back(&self, _lacks_room: bool) {}
 
     /// Whether the part limits its rows itself, so that none of them may be dropped.
@@ -52,24 +54,27 @@ pub trait SavedRows: Send + Sync + std::fmt::Debug {
     /// Forgets the rows of a removed symbol that were collected.
     fn forget(&self, _: &Symbol, _removal: u64) {}
 
-    /// The stamp of the newest rows that go with a symbol. `removal` is the time of its removal in microseconds since the Unix epoch.
+    /// The version of the newest rows that are deleted with a symbol. `removal` is the time of its removal in
+    /// microseconds since the Unix epoch.
     fn last_removed(&self, _removal: u64) -> StoreStamp {
         StoreStamp::MAX
     }
 
-    /// Stops holding changes back, for an export. Resolves when the next [`take_unsaved`](Self::take_unsaved) at the latest returns all earlier ones.
+    /// Stops holding changes back, for an export. Resolves when the next [`take_unsaved`](Self::take_unsaved) at the
+    /// latest returns all earlier ones.
     fn flush(&self) -> BoxFuture<'_, ()> {
         async {}.boxed()
     }
 
-    /// Prepares [`take_unsaved`](Self::take_unsaved), which runs at a low priority. What clients wait for may be locked only here: a thread of low
-    /// priority keeps a lock much longer if the others are busy.
+    /// Prepares [`take_unsaved`](Self::take_unsaved), which runs at a low priority. Take locks that clients wait for
+    /// only here, because a thread of low priority holds a lock much longer when the others are busy.
     fn collect_unsaved(&self) {}
 
-    /// The rows that have changed since the last call. `is_last` means that the node stops, so that nothing may be left for later.
+    /// The rows that have changed since the last call. `is_last` means that the node stops, so that nothing may be left
+    /// for later.
     fn take_unsaved(&self, is_last: bool) -> Vec<Change>;
 
-    /// The keys of those changes that must not cost the bars in their stored rows.
+    /// The keys whose stored rows must be read before they are changed, so that the bars in them are not overwritten.
     fn take_unread(&self) -> Vec<Bytes> {
         Vec::new()
     }

@@ -1,11 +1,10 @@
 //! Logs and metrics of the process.
 //!
-//! Both are global. The binary calls [`init`] once, before it builds anything else. Tests build many nodes in one process, which share the
-//! recorder that the first one installs.
+//! Both are global. The binary calls [`init`] once, before it builds anything else. Tests build many nodes in one
+//! process, which share the recorder that the first one installs.
 
 mod counters;
 mod escape;
-mod filter;
 mod labels;
 
 use std::{
@@ -61,14 +60,14 @@ pub enum TelemetryError {
     Taken,
 }
 
-/// Starts logging to standard error and installs the metrics recorder and the panic hook. Output is coloured if standard error is a terminal and
-/// `color` is set.
+/// Starts logging to standard error and installs the metrics recorder and the panic hook. Output is coloured if
+/// standard error is a terminal and `color` is set.
 ///
 /// # Errors
 /// If the level is not valid, or the process already has a logger. In the second case, everything else is installed.
 pub fn init(config: &LogConfig, color: bool) -> Result<(), TelemetryError> {
-    let filter =
-        filter::parse(&config.level).map_err(|source| TelemetryError::Level { seen: config.level.clone(), source })?;
+    let filter = EnvFilter::try_new(&config.level)
+        .map_err(|source| TelemetryError::Level { seen: config.level.clone(), source })?;
     let text = match config.format {
         LogFormat::Auto => std::io::stderr().is_terminal(),
         LogFormat::Text => true,
@@ -103,7 +102,8 @@ fn install_panic_hook() {
     static INSTALLED: Once = Once::new();
     INSTALLED.call_once(|| {
         let former = std::panic::take_hook();
-        // The default hook would repeat each panic as plain text, without a limit. It is in place again now, so it can be recognised.
+        // The default hook would repeat each panic as plain text, without a limit. It is in place again now, so it can
+        // be recognised.
         let default = std::panic::take_hook();
         let is_default = std::ptr::eq(&raw const *former, &raw const *default);
         std::panic::set_hook(Box::new(move |info| {
@@ -128,7 +128,8 @@ fn write_field(line: &mut Writer<'_>, field: &Field, value: &dyn fmt::Debug) -> 
     }
 }
 
-/// Whether the DEBUG and TRACE lines of a library contain data from clients, such as credentials. These lines are never logged.
+/// Whether the DEBUG and TRACE lines of a library contain data from clients, such as credentials. These lines are never
+/// logged.
 fn logs_client_data(target: &str) -> bool {
     const LIBRARIES: [&str; 10] = [
         "h2",
@@ -146,8 +147,8 @@ fn logs_client_data(target: &str) -> bool {
     LIBRARIES.contains(&library)
 }
 
-/// Whether a library is a client of a message broker. Feeds and sinks log its errors with their names and at a limited rate, and its other lines can
-/// contain the login.
+/// Whether a library is a client of a message broker. Feeds and sinks log its errors with their names and at a limited
+/// rate, and its other lines can contain the login.
 fn is_broker_client(target: &str) -> bool {
     ["amq_protocol", "async_nats", "krafka", "lapin", "tcp_stream"].iter().any(|library| target.starts_with(library))
 }
@@ -158,7 +159,7 @@ static FILTER: OnceLock<reload::Handle<EnvFilter, Registry>> = OnceLock::new();
 /// Changes the log level. The configuration has checked that it is valid.
 pub fn set_level(level: &str) {
     let Some(filter) = FILTER.get() else { return };
-    let changed = filter::parse(level).map(|level| filter.reload(level));
+    let changed = EnvFilter::try_new(level).map(|level| filter.reload(level));
     if !matches!(changed, Ok(Ok(()))) {
         tracing::error!(level, "cannot change the log level");
     }
@@ -223,7 +224,8 @@ fn log_panic(info: &PanicHookInfo<'_>) {
         RESOLVING.fetch_sub(1, Ordering::Relaxed);
     };
     RESOLVING.fetch_add(1, Ordering::Relaxed);
-    // Finding the names of the functions can take seconds, which the sockets of a worker must not wait. A panic of the main thread may end the process.
+    // Finding the names of the functions can take seconds, which the sockets of a worker must not wait. A panic of the
+    // main thread may end the process.
     if is_main {
         log();
     } else if let Err(error) = std::thread::Builder::new().name("backtrace".to_owned()).spawn(log) {
@@ -232,7 +234,8 @@ fn log_panic(info: &PanicHookInfo<'_>) {
     }
 }
 
-/// Counts and logs a refusal. Each code is logged at most once a second, so that frequent refusals neither fill the log nor hide others.
+/// Counts and logs a refusal. Each code is logged at most once a second, so that frequent refusals neither fill the log
+/// nor hide others.
 pub fn refused(code: &'static str, what: &'static str, reason: &dyn fmt::Display) {
     metrics::refused(code);
     warn(code, what, reason);

@@ -1,7 +1,8 @@
 //! Traces over OTLP: the way of a sampled quote from its publisher to the sockets of all nodes.
 //!
-//! The node that receives a request decides whether it is traced. The messages that follow from its first quote carry the trace to the other nodes. There
-//! is a span for the request, and one for each worker that passes the update on to its sockets. Without `otel.endpoint`, none of this exists.
+//! The node that receives a request decides whether it is traced. The messages that follow from its first quote carry
+//! the trace to the other nodes. There is a span for the request, and one for each worker that passes the update on to
+//! its sockets. Without `otel.endpoint`, none of this exists.
 
 mod exporter;
 
@@ -46,7 +47,7 @@ const INTERVAL: Duration = Duration::from_secs(1);
 pub struct Traces {
     provider: SdkTracerProvider,
     tracer: SdkTracer,
-    /// The share of the requests that are traced.
+    /// The fraction of the requests that are traced.
     sample: f64,
     limit: RateLimit,
     used_until: Mutex<Instant>,
@@ -69,7 +70,7 @@ impl Traces {
         let Some(endpoint) = &config.endpoint else { return Ok(None) };
         let batches = BatchConfigBuilder::default().with_max_queue_size(QUEUE).with_scheduled_delay(INTERVAL).build();
         let processor = BatchSpanProcessor::builder(Exporter::new(endpoint, tls)?).with_batch_config(batches).build();
-        // `request` has already chosen.
+        // `request` decides which traces are sampled, so the SDK must keep all of them.
         let provider = SdkTracerProvider::builder().with_sampler(Sampler::AlwaysOn);
         let provider = provider.with_span_processor(processor).with_resource(resource(node)).build();
         Ok(Some(Arc::new(Self {
@@ -81,8 +82,8 @@ impl Traces {
         })))
     }
 
-    /// Begins the span of a request with quotes, if the request is traced. Every caller can decline a trace, but only one with an API key can
-    /// ask for it.
+    /// Begins the span of a request with quotes, if the request is traced. Every caller can decline a trace, but only
+    /// one with an API key can ask for it.
     pub fn request(&self, name: &'static str, headers: &HeaderMap, caller: &Principal) -> Option<TracedRequest> {
         let parent = parent_of(headers);
         if parent.as_ref().is_some_and(|parent| !parent.is_sampled()) {
@@ -98,7 +99,7 @@ impl Traces {
         (fastrand::f64() < self.sample).then(|| self.begin("feed", None)).flatten()
     }
 
-    /// Begins a span of own code. Without a cause, it begins a trace if that is sampled.
+    /// Begins a span of custom code. Without a cause, it begins a trace if that is sampled.
     pub fn user_code(&self, name: &'static str, cause: Option<TraceContext>) -> Option<TracedRequest> {
         match cause {
             Some(cause) => Some(self.open(name, SpanKind::Internal, Some(span_of(cause)))),
@@ -190,7 +191,8 @@ fn resource(node: &NodeId) -> Resource {
         KeyValue::new("service.instance.id", node.name.to_string()),
         KeyValue::new("service.version", env!("CARGO_PKG_VERSION")),
     ];
-    // The SDK reads both variables. It lets the attributes override the name, although the specification says the opposite.
+    // The SDK reads both variables. It lets the attributes override the name, although the specification says the
+    // opposite.
     let detected = Resource::builder().with_detector(Box::new(SdkProvidedResourceDetector)).build();
     let detected = detected.iter().map(|(key, value)| KeyValue::new(key.clone(), value.clone()));
     // The SDK uses this name if the environment has none.
@@ -206,7 +208,8 @@ fn parent_of(headers: &HeaderMap) -> Option<SpanContext> {
     read_parent(only.to_str().ok()?)
 }
 
-/// Reads the header of W3C's Trace Context: `00-TRACE-SPAN-FLAGS`, in hexadecimal digits of lower case. Only later versions may have more parts.
+/// Reads the header of W3C's Trace Context: `00-TRACE-SPAN-FLAGS`, in hexadecimal digits of lower case. Only later
+/// versions may have more parts.
 fn read_parent(text: &str) -> Option<SpanContext> {
     let mut parts = text.trim().split('-');
     let is_digit = |byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f');

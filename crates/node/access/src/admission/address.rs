@@ -52,8 +52,9 @@ impl TrustedProxies {
         self.networks.iter().any(|network| network.contains(&address))
     }
 
-    /// The client of a request that came over a connection from `peer`. Each proxy appends the address of its caller, so the last address that
-    /// is not a trusted proxy is the client. Everything before it was written by the client and cannot be trusted.
+    /// The client of a request that came over a connection from `peer`. Each proxy appends the address of its caller,
+    /// so the last address that is not a trusted proxy is the client. Everything before it was written by the client
+    /// and cannot be trusted.
     pub(crate) fn client(&self, peer: SocketAddr, headers: &HeaderMap) -> ForwardedFor {
         if !self.contains(peer.ip()) {
             return ForwardedFor::Direct;
@@ -80,7 +81,8 @@ fn hop_address(text: &str) -> Option<SocketAddr> {
     address.ok().map(|address| SocketAddr::new(address.ip().to_canonical(), address.port()))
 }
 
-/// The unit that limits by address count: an IPv4 address, or the /64 of an IPv6 address, because a client can use any address of its /64.
+/// The unit that limits by address count: an IPv4 address, or the /64 of an IPv6 address, because a client can use any
+/// address of its /64.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) struct AddressKey(IpAddr);
 

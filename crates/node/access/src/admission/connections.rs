@@ -29,8 +29,9 @@ pub struct ConnectionLimiter {
     pub refusals: Arc<Semaphore>,
     /// Event streams and gRPC subscriptions. They have their own count, because one connection can carry many of them.
     streams: Arc<AtomicUsize>,
-    /// Long-polling sessions. They have their own count, because one connection can open any number of them. Their maximum is half of
-    /// `open_max`, and they do not use up connections, so that sessions cannot keep other clients out.
+    /// Long-polling sessions. They have their own count, because one connection can open any number of them. Their
+    /// maximum is half of `open_max`, and they do not use up connections, so that sessions cannot keep other clients
+    /// out.
     sessions: Arc<AtomicUsize>,
     /// The maximum age of a connection in milliseconds. 0 means any age.
     age_max: AtomicU64,
@@ -108,8 +109,9 @@ impl ConnectionLimiter {
         self.open.load(Ordering::Relaxed)
     }
 
-    /// When a connection that begins now reaches its maximum age. The time is random between half of `limits.max_connection_age` and all of it,
-    /// so that clients that connected together, as after a restart, do not reconnect together.
+    /// When a connection that begins now reaches its maximum age. The time is random between half of
+    /// `limits.max_connection_age` and all of it, so that clients that connected together, as after a restart, do not
+    /// reconnect together.
     pub fn retires_at(&self) -> Option<Instant> {
         let age_max = self.age_max.load(Ordering::Relaxed);
         (age_max > 0).then(|| Instant::now() + Duration::from_millis(fastrand::u64(age_max / 2..=age_max)))
@@ -138,8 +140,8 @@ impl ConnectionLimiter {
         Ok(Connection { peer, via, permit: None, address: address.map(Arc::new) })
     }
 
-    /// The connection as the handlers of a request see it. A request over the connection of a trusted proxy belongs to the client that the proxy
-    /// names, and counts as one connection of that client's address.
+    /// The connection as the handlers of a request see it. A request over the connection of a trusted proxy belongs to
+    /// the client that the proxy names, and counts as one connection of that client's address.
     ///
     /// # Errors
     /// If the address has too many connections.
@@ -162,8 +164,8 @@ impl ConnectionLimiter {
         Ok(Connection { peer, via, permit: connection.permit.clone(), address: address.map(Arc::new) })
     }
 
-    /// The connection of an HTTP client that a trusted proxy has named with the PROXY protocol. It counts as if the client had connected itself, so
-    /// its headers name another client only if it is a trusted proxy too.
+    /// The connection of an HTTP client that a trusted proxy has passed on with the PROXY protocol. It counts as if the
+    /// client had connected itself, so its headers name another client only if it is a trusted proxy too.
     ///
     /// # Errors
     /// If the address has too many connections, or opens them too fast.
@@ -221,11 +223,12 @@ impl ConnectionLimiter {
         Ok(SocketPermit { _connection: connection, _address: address, _user: user })
     }
 
-    /// Counts one connection and returns how long to wait before the next one is served, so that `limits.accepts_per_second` holds. A tenth of a
-    /// second's worth is served without a pause. The other connections wait in the kernel's queue, which costs almost nothing.
+    /// Counts one connection and returns how long to wait before the next one is served, so that
+    /// `limits.accepts_per_second` holds. A tenth of a second's worth is served without a pause. The other connections
+    /// wait in the kernel's queue, which costs almost nothing.
     ///
-    /// This is not a [`RateLimit`](tickwire_timing::RateLimit), because connections are delayed and never refused: each one counts, even when
-    /// the rate is used up.
+    /// This is not a [`RateLimit`](tickwire_timing::RateLimit), because connections are delayed and never refused: each
+    /// one counts, even when the rate is used up.
     pub fn pace(&self, now: Instant) -> Duration {
         const BURST: Duration = Duration::from_millis(100);
         let interval = Duration::from_secs(1) / self.accepts_per_second.load(Ordering::Relaxed).max(1);

@@ -1,7 +1,8 @@
 //! Limits on connections and joins: for the whole node ([`ConnectionLimiter`]), by address and by user ([`Admission`]).
 //!
-//! The address of a direct connection is checked when the connection is accepted, before it costs anything. The connection of a proxy from
-//! `limits.trusted_proxies` carries requests of many clients, so there each request is checked.
+//! The address of a direct connection is checked when the connection is accepted, before it costs anything. The
+//! connection of a proxy from `limits.trusted_proxies` carries requests of many clients, so there each request is
+//! checked.
 
 mod address;
 mod connections;
@@ -161,7 +162,8 @@ impl Admission {
             ForwardedFor::Direct => (peer, Via::Direct),
             ForwardedFor::Client(client) => (client, Via::Proxy),
             ForwardedFor::Unnamed => (peer, Via::ProxyItself),
-            // The limits still apply. Otherwise a client could escape them by sending a malformed header through its proxy.
+            // The limits still apply. Otherwise a client could escape them by sending a malformed header through its
+            // proxy.
             ForwardedFor::Malformed => {
                 metrics::refused("client_address");
                 if let Some(held_back) = self.malformed.pass(Instant::now()) {
@@ -182,7 +184,8 @@ impl Admission {
         permit.map(|permit| Some(UserPermit(permit))).ok_or_else(|| LimitExceeded::now(Limit::ConnectionsPerUser))
     }
 
-    /// Counts a refusal of a client that will connect again. Returns how long to delay it, if the client is refused more often than `rate`.
+    /// Counts a refusal of a client that will connect again. Returns how long to delay it, if the client is refused
+    /// more often than `rate`.
     pub fn refusal_delay(&self, client: impl Hash, rate: RateLimit, now: Instant) -> Option<Duration> {
         take(&self.refusals, client, rate, now).err()
     }

@@ -1,4 +1,4 @@
-//! Counts the permits of each party, such as the open connections of an address.
+//! Counts the permits of each party, which is an address or a user. A permit stands for an open connection.
 
 use std::{
     fmt,
@@ -11,7 +11,8 @@ use parking_lot::Mutex;
 
 const SHARDS: usize = 32;
 
-/// Counts permits by party. Parties without permits are forgotten, so that `limits.connections` bounds the number of entries.
+/// Counts permits by party. Parties without permits are forgotten, so that `limits.connections` bounds the number of
+/// entries.
 pub(super) struct PermitCounts<K> {
     shards: Box<[Mutex<HashMap<K, u32>>]>,
     hasher: RandomState,

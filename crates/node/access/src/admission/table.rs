@@ -1,4 +1,4 @@
-//! Rate limits of very many parties in little memory.
+//! Rate limits of very many parties, such as addresses or users, in little memory.
 
 use std::{
     hash::{BuildHasher as _, Hash, RandomState},
@@ -12,9 +12,9 @@ use tickwire_timing::RateLimit;
 const WAYS: usize = 8;
 const SETS: usize = 8_192;
 
-/// Remembers how much of their rate up to 65,536 parties have used. The table takes 1 MiB and never grows, however many addresses an attacker
-/// has. A new party replaces the entry of its set that has used the least, which has usually recovered its whole rate long ago. One call takes
-/// one lock and compares eight entries.
+/// Remembers how much of their rate up to 65,536 parties have used. The table takes 1 MiB and never grows, however many
+/// addresses an attacker has. A new party replaces the entry of its set that has used the least, which has usually
+/// recovered its whole rate long ago. One call takes one lock and compares eight entries.
 pub(super) struct RateTable {
     sets: Box<[Mutex<[Entry; WAYS]>]>,
     /// Randomly keyed, so that clients cannot choose the set that they fall into.

@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 
 use super::{Clients, Disconnect, Disconnects, wire::ReadDisconnects};
 
-/// A request reaches back further by this much, for its own time on the way and for differences of clocks.
+/// A request reaches back further by this much, to allow for its travel time and for clocks that differ.
 pub const OVERLAP: Duration = Duration::from_secs(60);
 
 const DEADLINE: Duration = Duration::from_secs(5);
@@ -33,7 +33,7 @@ impl NewPeers {
 }
 
 impl Disconnects {
-    /// Answers nodes and sites that catch up.
+    /// Answers nodes and edge nodes that catch up.
     pub fn serve_log(self: &Arc<Self>, handlers: &mut Handlers) {
         let disconnects = Arc::clone(self);
         handlers.serve(move |_, ReadDisconnects { within }| ready(disconnects.recent(within)));
@@ -51,7 +51,7 @@ impl Disconnects {
         self.log.lock().position()
     }
 
-    /// The news after a [position](Self::position).
+    /// The disconnects after a [position](Self::position).
     pub fn news_after(&self, position: u64) -> Vec<Disconnect> {
         self.log
             .lock()
@@ -68,7 +68,7 @@ impl Disconnects {
         let unknown = log.merge(recent, uptime);
         let mut missed = Vec::new();
         for PastDisconnect { whose, version, .. } in unknown.into_iter().filter(|past| past.age < uptime) {
-            // The node may have no links of sites.
+            // The node may have no links to edge nodes.
             let _ = self.news.send(Disconnect::Clients(whose.clone(), version));
             missed.push(whose);
         }
@@ -92,14 +92,14 @@ impl Disconnects {
                         self.new_peers.add(&peer);
                         tokio::time::sleep(RETRY_PAUSE).await;
                     }
-                    // The peer has version 0.4.0, or its next link repeats the request.
+                    // The request is repeated when the peer is linked again.
                     Err(_) => {}
                 }
             }
         }
     }
 
-    /// A node that has started after this one knows nothing new from the time before.
+    /// How far back to ask a peer. One that has started after this node knows nothing new from before its own start.
     fn unknown_time_of(&self, peer: &NodeId) -> Duration {
         if peer.incarnation < self.peers.local().incarnation {
             return DISCONNECTS_KEPT;

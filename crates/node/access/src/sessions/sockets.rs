@@ -14,14 +14,14 @@ use super::{
 };
 use crate::gate;
 
-/// The parameter of a socket with a name that its client keeps when it reconnects.
+/// The query parameter in which a client names itself. It keeps this name when it reconnects.
 pub const CLIENT_PARAM: &str = "tickwire_client";
 
-/// At least this many are remembered. A client needs its entry only until its next poll.
+/// At least this many ended sessions are remembered. A client needs its entry only until its next poll.
 const LIMITED_POLLS_MIN: usize = 50_000;
 
-/// The long-polling sessions that the limit has ended. Without them, the next poll would open a new session and displace another one.
-/// When the first set is full, it replaces the second one.
+/// The long-polling sessions that the limit has ended. Without them, the next poll would open a new session and
+/// displace another one. When the first set is full, it replaces the second one.
 pub(super) type LimitedPolls = [HashSet<PollId>; 2];
 
 struct Watcher(Arc<UserSessions>);
@@ -73,7 +73,8 @@ impl UserSessions {
         workers.watch_sockets(Box::new(Watcher(Arc::clone(self))));
     }
 
-    /// Whether the limit has ended a long-polling session of this node or of `remote_node`. A node that does not answer counts as no.
+    /// Whether the limit has ended a long-polling session of this node or of `remote_node`. A node that does not answer
+    /// counts as no.
     pub async fn is_poll_limited(&self, id: PollId, remote_node: Option<&NodeId>) -> bool {
         match remote_node {
             Some(node) => self.peers.ask(node, &IsPollLimited(id), DEADLINE).await == Ok(true),

@@ -3,7 +3,7 @@
 use bytes::{Bytes, BytesMut};
 use prost::Message as _;
 use tickwire_channels::PollId;
-use tickwire_presence::{ConnectionId, Precedence, SessionAnswer, SessionQuery, SessionRank, UserConnection};
+use tickwire_presence::{ConnectionId, Precedence, SessionAnswer, SessionQuery, UserConnection};
 use tickwire_proto::mesh::v1 as pb;
 use tickwire_pubsub::{
     Lane,
@@ -38,21 +38,15 @@ impl Request for ListSessions {
     }
 
     fn encode_answer(answer: &Self::Answer, body: &mut BytesMut) {
-        let user = |connections: &Vec<UserConnection>| {
-            let (orders, ids) = UserConnection::ranks(connections).iter().map(|rank| (rank.order, rank.id)).unzip();
-            pb::UserSessionRanks { orders, ids, connections: connections.iter().map(encode_connection).collect() }
+        let user = |connections: &Vec<UserConnection>| pb::UserSessionRanks {
+            connections: connections.iter().map(encode_connection).collect(),
+            ..pb::UserSessionRanks::default()
         };
         write_message(&pb::ServerUserSessions { users: answer.iter().map(user).collect() }, body);
     }
 
     fn decode_answer(body: Bytes) -> Option<Self::Answer> {
-        let user = |pb::UserSessionRanks { orders, ids, connections }| {
-            if connections.is_empty() {
-                let ranks = orders.into_iter().zip(ids).map(|(order, id)| SessionRank { order, id });
-                return ranks.map(UserConnection::of_rank).collect();
-            }
-            connections.into_iter().map(decode_connection).collect()
-        };
+        let user = |user: pb::UserSessionRanks| user.connections.into_iter().map(decode_connection).collect();
         Some(pb::ServerUserSessions::decode(body).ok()?.users.into_iter().map(user).collect())
     }
 }
@@ -118,23 +112,5 @@ fn decode_connection(connection: pb::UserConnection) -> UserConnection {
         precedence,
         logins: connection.logins,
         client: connection.client,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn node_of_0_6_0_exchanges_one_rank_for_each_session() {
-        let first = UserConnection::new(ConnectionId { started_us: 10, random: 1 }, Precedence::Newer);
-        let second = UserConnection { id: ConnectionId { started_us: 20, random: 2 }, ..first.clone() };
-        let mut body = BytesMut::new();
-        ListSessions::encode_answer(&vec![vec![first, second]], &mut body);
-
-        let mut answer = pb::ServerUserSessions::decode(body).unwrap();
-        answer.users[0].connections.clear();
-        let read = ListSessions::decode_answer(answer.encode_to_vec().into()).unwrap();
-        assert_eq!(read, [[UserConnection::of_rank(SessionRank { order: -10, id: 1 })]]);
     }
 }

@@ -12,12 +12,13 @@ use tickwire_runtime::telemetry;
 use super::ActiveSettings;
 use crate::topic_names::{ALL_COPIES, ALL_TICKERS};
 
-/// The groups of all instruments.
+/// The groups of all instruments. An entitlement grants the tickers of one group.
 #[derive(Debug)]
 pub(super) struct Groups {
     /// In lower case.
     names: HashSet<String>,
-    /// The different groups of the instruments that are not public. Finding them needs the finished settings.
+    /// The different groups of the instruments that are not public. They are found at the first use, because that needs
+    /// the channel rules.
     protected: OnceLock<HashSet<Box<str>>>,
 }
 
@@ -41,7 +42,8 @@ impl ActiveSettings {
         client.has_licence() && (self.is_entitled(client, name) || self.is_allowed_by_role(client, name))
     }
 
-    /// The groups that together grant the rankings. The rankings then leave out what no entitlement grants.
+    /// The groups to which a client must be entitled to read the rankings. If there are any, the rankings leave out the
+    /// instruments that belong to no group.
     pub(super) fn ranked_groups(&self) -> Option<&Groups> {
         self.groups.as_ref().filter(|groups| !groups.names.is_empty())
     }

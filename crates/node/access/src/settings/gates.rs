@@ -11,12 +11,13 @@ use crate::{
 };
 
 impl ActiveSettings {
-    /// Finds the gate of a name and [asks it](Gate::authorize). For the trades, bars and statistics of a symbol, pass the name of its ticker.
+    /// Finds the gate of a name and [asks it](Gate::authorize). For the trades, bars and statistics of a symbol, pass
+    /// the name of its ticker.
     pub fn authorize(&self, actor: Actor<'_>, action: Action, name: &str) -> Result<(), AuthError> {
         self.authorize_at(self.gate_on(self.route_of(name), name), actor, action, name)
     }
 
-    /// The same for a known gate. It learns here whether the client's entitlements or roles cover the name.
+    /// The same for a gate that the caller has already found. It adds what the client's entitlements and roles grant.
     pub fn authorize_at(&self, gate: Gate, actor: Actor<'_>, action: Action, name: &str) -> Result<(), AuthError> {
         let is_granted = matches!(actor, Actor::Client(client) if self.is_granted(client, name));
         Gate { is_granted, ..self.screened(gate) }.authorize(actor, action, name)
@@ -24,7 +25,12 @@ impl ActiveSettings {
 
     /// The edge node that has the key with this name.
     pub fn site(&self, name: &str) -> Actor<'_> {
-        Actor::Site(self.extra.site_keys.get(name))
+        self.edge_node(name)
+    }
+
+    /// The edge node that has the key with this name.
+    pub fn edge_node(&self, name: &str) -> Actor<'_> {
+        Actor::EdgeNode(self.config.site_keys.get(name))
     }
 
     /// The gate of a name whose route is known.
@@ -46,8 +52,8 @@ impl ActiveSettings {
     }
 
     /// The gate of a name that belongs to a `[[channel]]` rule.
-    pub fn entry_gate(&self, entry: &ChannelSetting, name: &str) -> Gate {
-        let gate = self.screened(entry.gate);
+    pub fn entry_gate(&self, channel: &ChannelSetting, name: &str) -> Gate {
+        let gate = self.screened(channel.gate);
         let scripts = &self.fixed.authorizer;
         match gate.content {
             Content::MarketData | Content::State if self.is_closed_to_site(name) => Gate::CLOSED,
@@ -58,7 +64,7 @@ impl ActiveSettings {
         }
     }
 
-    /// The gate of market data that needs a grant of its own, such as `book:IBM`.
+    /// The gate of market data that the permission for a ticker does not include, such as `book:IBM`.
     pub fn topic_type_gate(&self, name: &str) -> Gate {
         if self.is_closed_to_site(name) {
             return Gate::CLOSED;
@@ -70,15 +76,15 @@ impl ActiveSettings {
         };
         let join = match name.strip_prefix(BOOK_PREFIX) {
             Some(symbol) if is_public(symbol) => self.books_join,
-            // The grant of a ticker does not include its book.
+            // The permission for a ticker does not include its order book.
             Some(_) => Access::Token,
             None => self.default_join(),
         };
         Gate::read_only(Content::MarketData, join)
     }
 
-    /// Whether a symbol belongs in a list that all readers of the live tickers share, or with `of_copies` all readers of the delayed ones.
-    /// An entry for some symbols can have a stricter rule.
+    /// Whether a symbol may appear in a ranking. Everyone who may read all live tickers sees the same ranking, so it
+    /// leaves out symbols with a stricter channel rule. `of_copies` asks about the ranking of delayed copies.
     pub fn is_for_readers_of_all(&self, symbol: &Symbol, of_copies: bool) -> bool {
         let join = |topic: &str| self.channel_of(topic).map(|setting| setting.rule.join);
         let own = join(&symbol.ticker_topic());
@@ -96,18 +102,20 @@ impl ActiveSettings {
         if self.channels.iter().any(is_public) { Ok(()) } else { client.may_read() }
     }
 
-    /// Whether a client may read a symbol. Lists ask this, because leaving a symbol out is no refusal to count or log.
+    /// Whether a client may read a symbol. Lists ask this, because a symbol that they leave out must not be counted or
+    /// logged as a refusal.
     pub fn is_readable(&self, client: &Principal, symbol: &str) -> bool {
         self.authorize(Actor::Client(client), Action::Read, &[TICKER_PREFIX, symbol].concat()).is_ok()
     }
 
-    /// The same, except for a delayed copy whose original the client may read. Lists and searches show only the better of the two.
+    /// The same, except for a delayed copy whose original the client may read. Lists and searches show only the
+    /// original then.
     pub fn is_listed_for(&self, client: &Principal, symbol: &Symbol) -> bool {
         self.is_readable(client, symbol.as_str())
             && !self.delays.original_of(symbol).is_some_and(|original| self.is_readable(client, original))
     }
 
-    /// A connect hook screens the clients of all topics.
+    /// A connect hook can refuse any client, so with one, no topic counts as public.
     fn screened(&self, gate: Gate) -> Gate {
         Gate { is_screened: gate.is_screened || self.fixed.has_connect_hook, ..gate }
     }

@@ -1,35 +1,36 @@
-//! Finds the route of a topic: a `[[channel]]` entry or a part of the server. All transports use this one table, so they cannot disagree.
+//! Finds the route of a topic: a `[[channel]]` rule or a part of the server. All transports use this one table, so they
+//! cannot disagree.
 
 use tickwire_channels::Pattern;
-use tickwire_config::{ChannelKind, ChannelRule, Config, Settings, topic_words::is_catch_all_for};
+use tickwire_config::{ChannelKind, ChannelRule, Config, topic_words::is_catch_all_for};
 use tickwire_presence::OCCUPANCY_PREFIX;
 
 use crate::topic_names::{CLUSTER_EVENTS, DEVICE_EVENTS, INTERNAL_PREFIX, OWN_STATE_PREFIX, WATCHLIST_PREFIX};
 
-/// The entry or the part of the server that serves a topic.
+/// The channel rule or the part of the server that serves a topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Route {
-    /// The `[[channel]]` entry with this index.
+    /// The `[[channel]]` rule with this index.
     Channel(usize),
-    /// The own channel with this index in the program.
+    /// The custom channel with this index in the program.
     UserCode(usize),
     /// The topic type with this index in the catalog.
     TopicType(usize),
     /// A watchlist. It belongs to one join, so nothing is published on its topic.
     Watchlist,
-    /// Events of presence that no entry of the kind `occupancy` offers to clients.
+    /// Events of presence that no rule of the kind `occupancy` offers to clients.
     Occupancy,
     /// Events that only API keys can follow.
     Operators,
     /// Messages of the server that no client may read or send.
     Internal,
-    /// At an edge node, the entry with this index, whose rooms clients can only read.
+    /// At an edge node, the channel rule with this index, whose rooms clients can only read.
     CoreRoom(usize),
     /// All other rooms, documents and occupancy at an edge node.
     NotAtEdge,
 }
 
-/// Names that a topic type serves without a `[[channel]]` entry.
+/// Names that a topic type serves without a `[[channel]]` rule.
 #[derive(Debug, Clone)]
 pub struct TopicTypePattern {
     pub pattern: Pattern,
@@ -38,12 +39,12 @@ pub struct TopicTypePattern {
     pub topic_type: usize,
 }
 
-/// Decides between a topic type and an entry that match the same name.
+/// Decides between a topic type and a channel rule that match the same name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Precedence {
-    /// Only an entry that spells out the first word takes the name.
+    /// A channel rule takes the name only if its pattern spells out the prefix, as `stats:*` does and `*` does not.
     BeforeCatchAll,
-    /// No entry takes the name.
+    /// No channel rule takes the name.
     Reserved,
 }
 
@@ -52,27 +53,23 @@ pub enum Precedence {
 pub(super) struct Routes(Vec<(Pattern, Route)>);
 
 impl Routes {
-    pub(super) fn new(
-        config: &Config,
-        settings: &Settings,
-        topic_types: &[TopicTypePattern],
-        own: &[ChannelRule],
-    ) -> Self {
-        let absent = settings.own_channels.iter().filter(|rule| own.iter().all(|it| it.pattern != rule.pattern));
-        Self::of(&config.channels, topic_types, own, absent.map(|rule| rule.pattern.clone()).collect())
+    pub(super) fn new(config: &Config, topic_types: &[TopicTypePattern], custom: &[ChannelRule]) -> Self {
+        let absent = config.own_channels.iter().filter(|rule| custom.iter().all(|it| it.pattern != rule.pattern));
+        Self::of(&config.channels, topic_types, custom, absent.map(|rule| rule.pattern.clone()).collect())
     }
 
     /// The routes of an edge node.
     pub(super) fn at_edge(
         channels: &[ChannelRule],
         topic_types: &[TopicTypePattern],
-        own: &[ChannelRule],
+        custom: &[ChannelRule],
         absent: Vec<Pattern>,
     ) -> Self {
         let mut routes = Vec::new();
-        // Each room is a part of the next entry. If that is a catch-all, built-in names must come before the room too.
+        // The rule of a readable room is cut out of the rule that follows it. If that one is a catch-all, built-in
+        // names must match before both, so the room waits here.
         let mut rooms = Vec::new();
-        for (pattern, route) in Self::of(channels, topic_types, own, absent).0 {
+        for (pattern, route) in Self::of(channels, topic_types, custom, absent).0 {
             let Route::Channel(index) = route else {
                 routes.push((pattern, route));
                 continue;
@@ -91,11 +88,11 @@ impl Routes {
         Self(routes)
     }
 
-    /// `absent` has the own channels that this program lacks.
+    /// `absent` has the custom channels that are configured, but that this program does not implement.
     fn of(
         channels: &[ChannelRule],
         topic_types: &[TopicTypePattern],
-        own: &[ChannelRule],
+        custom: &[ChannelRule],
         absent: Vec<Pattern>,
     ) -> Self {
         let mut routes = vec![
@@ -103,7 +100,7 @@ impl Routes {
             (Pattern::Exact(CLUSTER_EVENTS.into()), Route::Operators),
             (Pattern::Exact(DEVICE_EVENTS.into()), Route::Operators),
         ];
-        routes.extend(own.iter().enumerate().map(|(index, rule)| (rule.pattern.clone(), Route::UserCode(index))));
+        routes.extend(custom.iter().enumerate().map(|(index, rule)| (rule.pattern.clone(), Route::UserCode(index))));
         // Other nodes may have these channels, so a catch-all must not open their topics.
         routes.extend(absent.into_iter().map(|pattern| (pattern, Route::Internal)));
         let named = |precedence| {
@@ -115,7 +112,7 @@ impl Routes {
         built_in.push((Pattern::Prefix(OWN_STATE_PREFIX.into()), Route::Internal));
         built_in.push((Pattern::Prefix(WATCHLIST_PREFIX.into()), Route::Watchlist));
         // Presence publishes the names of occupied topics there. Without presence, applications can use these names.
-        if channels.iter().chain(own).any(|rule| rule.presence) {
+        if channels.iter().chain(custom).any(|rule| rule.presence) {
             built_in.push((Pattern::Prefix(OCCUPANCY_PREFIX.into()), Route::Occupancy));
         }
         for (index, rule) in channels.iter().enumerate() {
@@ -158,8 +155,8 @@ mod tests {
     }
 
     fn routes(channels: &str) -> Routes {
-        let config = Config::parse("t.toml", &format!("topics.built_in = []\nchannel = [{channels}]")).unwrap();
-        Routes::new(&config, &Settings::of(&config).unwrap(), &topic_types(), &[])
+        let config = Config::parse("t.toml", &format!("topics.built_in = []\nchannel = [{channels}]"), &[]).unwrap();
+        Routes::new(&config, &topic_types(), &[])
     }
 
     #[test]
@@ -182,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn entry_that_names_a_built_in_topic_keeps_it() {
+    fn rule_that_names_a_built_in_topic_keeps_it() {
         let routes = routes(
             "{pattern = 'stats:cpu*', kind = 'room'}, {pattern = 'top*', kind = 'room'}, {pattern = '*', kind = 'doc'}",
         );
@@ -192,22 +189,22 @@ mod tests {
     }
 
     #[test]
-    fn no_entry_takes_the_topics_of_trades() {
+    fn no_rule_takes_the_topics_of_trades() {
         assert_eq!(routes("{pattern = 'trades*', kind = 'room'}").find("trades:A"), Some(TRADES));
     }
 
     #[test]
-    fn room_of_a_catch_all_takes_no_built_in_name_at_a_site() {
-        let entries =
+    fn room_of_a_catch_all_takes_no_built_in_name_at_an_edge_node() {
+        let rules =
             "topics.built_in = []\nchannel = [{pattern = 'bars*', kind = 'room'}, {pattern = '*', kind = 'doc'}]";
         let routes =
-            Routes::at_edge(&Config::parse("t.toml", entries).unwrap().channels, &topic_types(), &[], Vec::new());
+            Routes::at_edge(&Config::parse("t.toml", rules, &[]).unwrap().channels, &topic_types(), &[], Vec::new());
         let found = ["bars:A:1m", "barstool", "other"].map(|topic| routes.find(topic).unwrap());
         assert_eq!(found, [DERIVED, Route::CoreRoom(0), Route::NotAtEdge]);
     }
 
     #[test]
-    fn occupancy_needs_its_own_entry() {
+    fn occupancy_needs_its_own_rule() {
         let catch_all = "{pattern = '*', kind = 'room', presence = true}";
         assert_eq!(routes(catch_all).find("occupancy:room:*"), Some(Route::Occupancy));
         let both = routes(&format!("{{pattern = 'occupancy:room:*', kind = 'occupancy'}}, {catch_all}"));
@@ -216,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn no_entry_opens_internal_topics() {
+    fn no_rule_opens_internal_topics() {
         let routes = routes(r#"{pattern = "\u0001*", kind = 'state'}, {pattern = 'events:*', kind = 'room'}"#);
         assert_eq!(routes.find("\u{1}mqtt"), Some(Route::Internal));
         assert_eq!(routes.find("events:cluster"), Some(Route::Operators));

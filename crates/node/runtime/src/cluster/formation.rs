@@ -1,8 +1,11 @@
-//! Whether the cluster has formed. After a stop of all nodes, the first one knows only a part of the sessions, values and states.
+//! Waits until all expected nodes have started and loaded their stores.
+//!
+//! After a stop of the whole cluster, the first node that returns knows only a part of the saved sessions, values and
+//! states.
 
 use std::{sync::Arc, time::Duration};
 
-use tickwire_pubsub::requests::{CallError, Handlers, PeerClient};
+use tickwire_pubsub::requests::{Handlers, PeerClient};
 use tokio::{
     sync::{Notify, watch},
     time::Instant,
@@ -25,15 +28,16 @@ pub struct ExpectedNodes {
     pub count: usize,
     /// `cluster.require`
     pub are_required: bool,
-    /// Whether only discovery names them. An address can be a spare one.
+    /// Whether the count is only that of the addresses from discovery, of which some may have no node.
     pub are_guessed: bool,
 }
 
+/// The start of the cluster as one node sees it.
 #[derive(Debug)]
 pub struct Formation {
     peers: PeerClient,
     progress: watch::Sender<Progress>,
-    /// Whether the cluster has formed, or lacks only guessed nodes.
+    /// Cancelled if the number of nodes is only [guessed](ExpectedNodes::are_guessed).
     has_known_nodes: CancellationToken,
     /// Tells [`watch`](Self::watch) that the node has started.
     started: Notify,
@@ -45,23 +49,26 @@ impl Formation {
         Self { peers, progress, has_known_nodes: CancellationToken::new(), started: Notify::new() }
     }
 
-    /// It stays `true` when nodes are lost later.
+    /// Whether all expected nodes have started, or the wait for them has ended. It stays `true` when nodes are lost
+    /// later.
     pub fn is_formed(&self) -> bool {
         self.progress.borrow().is_formed
     }
 
-    pub async fn formed(&self) {
+    /// Resolves when the start is complete.
+    pub async fn completed(&self) {
         // This cannot fail, because `self` owns the sender.
         let _ = self.progress.subscribe().wait_for(|progress| progress.is_formed).await;
     }
 
-    /// Clients wait only for this. A site also waits for guessed nodes, because its queue can wait.
+    /// Whether the start is complete, or the missing nodes are only guessed. Clients wait only for this. Edge nodes
+    /// wait for the complete start, because they can keep their messages queued.
     pub fn has_known_nodes(&self) -> bool {
         self.is_formed() || self.has_known_nodes.is_cancelled()
     }
 
     pub async fn known_nodes(&self) {
-        self.has_known_nodes.run_until_cancelled(self.formed()).await;
+        self.has_known_nodes.run_until_cancelled(self.completed()).await;
     }
 
     /// Says that this node has joined its peers.
@@ -75,7 +82,7 @@ impl Formation {
         handlers.serve(move |_, ReadProgress| std::future::ready(*formation.progress.borrow()));
     }
 
-    /// Asks the peers until the cluster has formed. A node counts when it has started and its store `is_loaded`.
+    /// Asks the peers until the start is complete. A node counts when it has started and its store `is_loaded`.
     pub async fn watch(&self, is_loaded: impl Fn() -> bool, expected: impl Fn() -> ExpectedNodes) {
         self.started.notified().await;
         let began = Instant::now();
@@ -88,7 +95,7 @@ impl Formation {
             if are_guessed {
                 self.has_known_nodes.cancel();
             }
-            if is_complete(&nodes, count) {
+            if have_all_started(&nodes, count) {
                 break;
             }
             if (!are_required || nodes.len() >= count) && began.elapsed() >= WAIT_MAX {
@@ -105,17 +112,12 @@ impl Formation {
 
     async fn progress_of_peers(&self) -> Vec<Progress> {
         let answers = self.peers.ask_others(&ReadProgress, ANSWER_TIMEOUT).await;
-        let progress = |answer: Result<Progress, CallError>| match answer {
-            // A node of version 0.4.0 waits for nobody.
-            Err(CallError::NotUnderstood) => Progress { is_started: true, is_formed: true },
-            answer => answer.unwrap_or_default(),
-        };
-        answers.into_iter().map(|peer| progress(peer.answer)).collect()
+        answers.into_iter().map(|peer| peer.answer.unwrap_or_default()).collect()
     }
 }
 
 /// A node that joins a running cluster does not wait for the nodes that this cluster lacks.
-fn is_complete(nodes: &[Progress], expected: usize) -> bool {
+fn have_all_started(nodes: &[Progress], expected: usize) -> bool {
     nodes.iter().any(|node| node.is_formed) || nodes.iter().filter(|node| node.is_started).count() >= expected
 }
 
@@ -125,5 +127,8 @@ fn cluster_is_complete_when_all_nodes_have_started_or_one_has_seen_that() {
     let waiting = Progress { is_started: true, ..starting };
     let running = Progress { is_formed: true, ..waiting };
     let peers = [&[][..], &[waiting], &[waiting, starting], &[waiting, waiting], &[running]];
-    assert_eq!(peers.map(|peers| is_complete(&[peers, &[waiting]].concat(), 3)), [false, false, false, true, true]);
+    assert_eq!(
+        peers.map(|peers| have_all_started(&[peers, &[waiting]].concat(), 3)),
+        [false, false, false, true, true]
+    );
 }

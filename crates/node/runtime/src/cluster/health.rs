@@ -68,7 +68,8 @@ impl ClusterHealth {
         self.missing().is_some_and(|missing| missing > 0)
     }
 
-    /// Whether the node reaches no other node although there should be some. The usual causes are a wrong address, secret or firewall rule.
+    /// Whether the node reaches no other node although there should be some. The usual causes are a wrong address,
+    /// secret or firewall rule.
     pub fn is_isolated(&self) -> bool {
         let expects_others = self.expected.is_some_and(|expected| expected > 1);
         let has_found_others = self.seen > 1 || self.unseen_addresses > 0 || !self.link_failures.is_empty();
@@ -92,8 +93,8 @@ impl ClusterHealth {
         parts.join("; ")
     }
 
-    /// The check for `/readyz`. Missing nodes make a node unready only if they are `required`: after a network split each side misses the other,
-    /// and no node would be ready.
+    /// The check for `/readyz`. Missing nodes make a node unready only if they are `required`: after a network
+    /// partition each side misses the other, and no node would be ready.
     pub fn check(&self, required: bool) -> Check {
         let check = Check::new("cluster", (required && self.is_incomplete()).then(|| self.with_causes()));
         check.with_note(self.warning()).with_finding(self.to_string())
@@ -119,8 +120,8 @@ impl fmt::Display for ClusterHealth {
     }
 }
 
-/// Decides when the health of the cluster is worth a log line. A lasting problem is repeated with growing pauses. A problem that is gone after
-/// 10 s is not logged, because nodes that start together miss each other for a moment.
+/// Decides when the health of the cluster is worth a log line. A lasting problem is repeated with growing pauses. A
+/// problem that is gone after 10 s is not logged, because nodes that start together miss each other for a moment.
 #[derive(Debug, Default)]
 pub struct ClusterHealthMonitor(Option<Reminder>);
 

@@ -1,10 +1,11 @@
-//! The start and the health of the mesh.
+//! The start and the health of the cluster.
 //!
-//! [`ClusterMode`] joins the cluster, and [`ClusterHealth`] says whether expected nodes are missing. Each subsystem defines its own requests to other
-//! nodes with [`tickwire_pubsub::requests`], and `app` registers them.
+//! [`ClusterMode`] joins the cluster, and [`ClusterHealth`] says whether expected nodes are missing. Each subsystem
+//! defines its own requests to other nodes with [`tickwire_pubsub::requests`], and `app` registers them.
 
 mod formation;
 mod health;
+mod last_release;
 mod mode;
 mod simulated;
 pub mod wire;
@@ -14,7 +15,8 @@ use tickwire_pubsub::{NodeId, requests::PeerClient};
 pub use self::{
     formation::{ExpectedNodes, Formation},
     health::{ClusterHealth, ClusterHealthMonitor, HealthChange},
-    mode::{ClusterMode, secrets},
+    last_release::secrets,
+    mode::ClusterMode,
     simulated::{SimulatedCluster, SimulatedNode},
 };
 

@@ -2,12 +2,12 @@
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
-use tickwire_cluster::{Cluster, ClusterConfig, ClusterReport, LinkReport, MemberReport, Secrets, StartError};
-use tickwire_config::{Config, Secret};
+use tickwire_cluster::{Cluster, ClusterConfig, ClusterReport, LinkReport, MemberReport, StartError};
+use tickwire_config::Config;
 use tickwire_pubsub::{Inbound, LoneNode, MemberState, Members, NodeId, Peers, PubSub};
 use tokio_util::sync::CancellationToken;
 
-use super::{ClusterHealth, SimulatedNode};
+use super::{ClusterHealth, SimulatedNode, secrets};
 
 /// A single node or a member of a cluster. A single node has no cost from the cluster code.
 #[derive(Debug, Clone)]
@@ -48,7 +48,7 @@ impl ClusterMode {
         match self {
             Self::SingleNode(node) => Arc::clone(node) as _,
             Self::Cluster(cluster) => Arc::clone(cluster) as _,
-            Self::Simulated(node) => Arc::clone(&node.seat) as _,
+            Self::Simulated(node) => Arc::clone(&node.endpoint) as _,
         }
     }
 
@@ -56,7 +56,7 @@ impl ClusterMode {
         match self {
             Self::SingleNode(node) => Arc::clone(node) as _,
             Self::Cluster(cluster) => Arc::clone(cluster) as _,
-            Self::Simulated(node) => Arc::clone(&node.seat) as _,
+            Self::Simulated(node) => Arc::clone(&node.endpoint) as _,
         }
     }
 
@@ -64,8 +64,7 @@ impl ClusterMode {
     pub fn pubsub(&self, shards: usize) -> PubSub {
         match self {
             Self::SingleNode(_) => PubSub::new(self.peers()),
-            Self::Cluster(cluster) => PubSub::with_batches(Arc::clone(cluster), shards),
-            Self::Simulated(node) => PubSub::with_batches(Arc::clone(&node.seat), shards),
+            Self::Cluster(_) | Self::Simulated(_) => PubSub::with_shards(self.peers(), shards),
         }
     }
 
@@ -101,7 +100,7 @@ impl ClusterMode {
         match self {
             Self::SingleNode(_) => {}
             Self::Cluster(cluster) => cluster.announce(state),
-            Self::Simulated(node) => node.say(state),
+            Self::Simulated(node) => node.announce(state),
         }
     }
 
@@ -148,48 +147,9 @@ impl ClusterMode {
         ClusterReport { members: view.members().iter().map(member).collect(), discovery: None }
     }
 
-    /// Whether a node has left on purpose. An idle node drains within milliseconds, so its goodbye can overtake the state `draining`.
+    /// Whether a node has left on purpose. An idle node drains within milliseconds, so its goodbye can overtake the
+    /// state `draining`.
     pub fn has_said_goodbye(&self, node: &NodeId) -> bool {
         matches!(self, Self::Cluster(cluster) if cluster.has_said_goodbye(node))
-    }
-}
-
-/// The secrets that all nodes of the cluster share.
-///
-/// The first secret signs, and both are accepted. Version 0.2.0 took a newline at the end of a secret as a part of it. Such a secret comes first, because
-/// all released versions sign with this text. During a rotation there is no place for a third text, so both secrets are used as in 0.2.0.
-pub fn secrets(config: &Config) -> Secrets {
-    let cluster = &config.cluster;
-    let secret = cluster.secret.as_ref();
-    let current = secret.map(|secret| secret.released_text().unwrap_or(secret.expose()));
-    let previous = match &cluster.secret_previous {
-        Some(previous) => Some(previous.released_text().unwrap_or(previous.expose())),
-        None => secret.filter(|secret| secret.released_text().is_some()).map(Secret::expose),
-    };
-    Secrets::new(&cluster.name, current, previous)
-}
-
-#[cfg(test)]
-mod tests {
-    use tickwire_config::Sources;
-
-    use super::*;
-
-    fn config(env: &[(&str, &str)]) -> Config {
-        let env = env.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
-        Config::load(Sources { env, ..Sources::default() }).unwrap()
-    }
-
-    #[test]
-    fn secret_with_newline_is_accepted_in_both_forms_and_used_as_in_0_2_0() {
-        const SECRET: &str = "0123456789abcdef0123456789abcdef";
-        let (released, plain) = (format!("{SECRET}\n"), SECRET.to_owned());
-        let key = |secret: &str| Secrets::new("tickwire", Some(secret.as_bytes()), None).keys(&[b"p"]).next().unwrap();
-        let keys = |env: &[(&str, &str)]| secrets(&config(env)).keys(&[b"p"]).collect::<Vec<_>>();
-        assert_eq!(keys(&[("TICKWIRE_CLUSTER__SECRET", &released)]), [key(&released), key(&plain)]);
-        assert_eq!(keys(&[("TICKWIRE_CLUSTER__SECRET", &plain)]), [key(&plain)]);
-        let next = "a-new-secret-of-thirty-two-bytes!";
-        let rotation = [("TICKWIRE_CLUSTER__SECRET", next), ("TICKWIRE_CLUSTER__SECRET_PREVIOUS", &released)];
-        assert_eq!(keys(&rotation), [key(next), key(&released)]);
     }
 }

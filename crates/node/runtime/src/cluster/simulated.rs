@@ -18,7 +18,7 @@ pub struct SimulatedCluster(pub Arc<Network>);
 pub struct SimulatedNode {
     node: NodeId,
     network: Arc<Network>,
-    pub(super) seat: Arc<Endpoint>,
+    pub(super) endpoint: Arc<Endpoint>,
     /// The announced state. It can change before the node has entered the network.
     state: Arc<Mutex<MemberState>>,
     entered: CancellationToken,
@@ -51,7 +51,7 @@ impl SimulatedNode {
         Self {
             node: node.clone(),
             network: Arc::clone(network),
-            seat: network.endpoint(node),
+            endpoint: network.endpoint(node),
             state: Arc::new(Mutex::new(MemberState::Joining)),
             entered: CancellationToken::new(),
         }
@@ -63,9 +63,9 @@ impl SimulatedNode {
         self.entered.cancel();
     }
 
-    pub(super) fn say(&self, state: MemberState) {
-        let mut said = self.state.lock();
-        *said = state;
+    pub(super) fn announce(&self, state: MemberState) {
+        let mut announced = self.state.lock();
+        *announced = state;
         self.network.set_state(&self.node, state);
     }
 

@@ -8,13 +8,16 @@ use tickwire_pubsub::{
     requests::{Request, write_message},
 };
 
+/// Asks how far a node is with its start.
 #[derive(Debug)]
 pub struct ReadProgress;
 
 /// How far a node is with its start.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Progress {
+    /// The node has joined its peers and loaded its store.
     pub(super) is_started: bool,
+    /// It has seen all expected nodes start.
     pub(super) is_formed: bool,
 }
 
@@ -54,7 +57,7 @@ pub struct NodeLoad {
     pub joins: u64,
     pub symbols: u64,
     pub uptime_s: u64,
-    /// `None` from a node up to 0.6.0.
+    /// Whether it builds bars for further symbols.
     pub has_room_for_bars: Option<bool>,
 }
 

@@ -1,6 +1,7 @@
 //! Claims of `Idempotency-Key`s that hold in the whole cluster.
 //!
-//! Each key has one owner among the nodes, which remembers it. If the owner does not answer, the node that received the request decides alone.
+//! Each key has one owner among the nodes, which remembers it. If the owner does not answer, the node that received the
+//! request decides alone.
 
 use std::{
     sync::Arc,

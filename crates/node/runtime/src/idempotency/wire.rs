@@ -10,7 +10,7 @@ use tickwire_pubsub::{
     requests::{Notice, Request, write_message},
 };
 
-use super::{Claim, Key, UNFINISHED_MAX};
+use super::{Claim, Key};
 
 /// Claims a key for a request.
 #[derive(Debug)]
@@ -51,7 +51,7 @@ impl Request for ClaimKey {
         Some(Self {
             key: Key { owner, key },
             fingerprint: fingerprint.as_ref().try_into().ok()?,
-            lasts: if lasts_ms == 0 { UNFINISHED_MAX } else { Duration::from_millis(lasts_ms) },
+            lasts: Duration::from_millis(lasts_ms),
         })
     }
 

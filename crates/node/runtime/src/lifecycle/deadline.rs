@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use crate::lifecycle::Stop;
 
-/// It begins with the request to stop. So a node that retires has no time limit until then.
+/// The time limit of a drain. It begins with the request to stop, so a node that retires has no limit until then.
 pub struct Deadline {
     length: Duration,
     stop: Stop,
@@ -30,7 +30,7 @@ impl Deadline {
         tokio::time::sleep(self.left().saturating_sub(reserve)).await;
     }
 
-    /// The end of the time, which handovers leave to the last save.
+    /// The last part of the time. Handovers must not use it, so that the last save can still run.
     pub fn reserve(&self) -> Duration {
         Duration::from_secs(5).min(self.length / 4)
     }
@@ -41,7 +41,8 @@ impl Deadline {
     }
 }
 
-/// Runs two steps in their order. If the first one takes longer than `patience`, it goes on beside the next one, so that neither takes the other's time.
+/// Runs two steps in their order. If the first one takes longer than `patience`, it continues in parallel with the next
+/// one, so that neither takes the other's time.
 pub async fn in_order<T>(first: impl Future<Output = ()>, patience: Duration, next: impl Future<Output = T>) -> T {
     let mut first = pin!(maybe_done(first));
     let _ = tokio::time::timeout(patience, &mut first).await;

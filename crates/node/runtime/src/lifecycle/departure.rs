@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 pub struct Departure {
     retire: CancellationToken,
     unfinished: Mutex<Vec<&'static str>>,
-    /// An error says why the node is still needed.
+    /// The result of the retirement. An error says why the node is still needed.
     retirement: OnceLock<Result<(), String>>,
 }
 

@@ -1,4 +1,5 @@
-//! Requests to drain a node, to stop it at once or to reload its configuration. The steps of a drain are in `app::drain`.
+//! Requests to drain a node, to stop it at once or to reload its configuration. The steps of a drain are in
+//! `app::drain`.
 
 use std::sync::{Arc, OnceLock};
 
@@ -8,8 +9,8 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// Asks a node to stop or to reload its configuration. Cloning is cheap. The first request to stop drains the node, a second one stops it
-/// at once.
+/// Asks a node to stop or to reload its configuration. Cloning is cheap. The first request to stop drains the node, a
+/// second one stops it at once.
 #[derive(Debug, Clone, Default)]
 pub struct Stop {
     drain: CancellationToken,
@@ -63,7 +64,8 @@ impl Stop {
         self.drain.cancel();
     }
 
-    /// Makes the node end with an error, because session records are on its disk alone, or not even there.
+    /// Makes the node end with an error, because some session records have not reached their destination. They are only
+    /// on its disk, or lost.
     pub fn note_undelivered_sessions(&self) {
         let _ = self.failed.set(Cause::UndeliveredSessions);
     }

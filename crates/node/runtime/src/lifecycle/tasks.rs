@@ -40,8 +40,8 @@ impl Tasks {
         Self { tracker: TaskTracker::new(), cancel: self.cancel.child_token(), counts: Arc::clone(&self.counts) }
     }
 
-    /// Runs a task. A panic in it is logged and counted and affects no other task. Use [`supervise`](Self::supervise) for tasks that the
-    /// node cannot work without.
+    /// Runs a task. A panic in it is logged and counted and affects no other task. Use [`supervise`](Self::supervise)
+    /// for tasks that the node cannot work without.
     pub fn spawn(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
         self.spawn_boxed(name, Box::pin(task));
     }
@@ -55,8 +55,8 @@ impl Tasks {
         });
     }
 
-    /// Runs a task that the node cannot work without. If the task panics or returns early, it is restarted after a pause. If it fails
-    /// again and again, the node drains and ends as failed.
+    /// Runs a task that the node cannot work without. If the task panics or returns early, it is restarted after a
+    /// pause. If it fails again and again, the node drains and ends as failed.
     pub fn supervise<T>(&self, name: &'static str, stop: &Stop, start: impl Fn() -> T + Send + 'static)
     where
         T: Future<Output = ()> + Send + 'static,

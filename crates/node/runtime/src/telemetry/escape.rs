@@ -27,7 +27,8 @@ pub fn printable(text: &str) -> String {
     shown
 }
 
-/// Writes JSON with the same values, but without characters that a terminal would obey. JSON itself requires escapes only below U+0020.
+/// Writes JSON with the same values, but without characters that a terminal would obey. JSON itself requires escapes
+/// only below U+0020.
 #[derive(Debug)]
 pub struct PrintableJson<W> {
     out: W,

@@ -4,8 +4,8 @@ use ::metrics::{Counter, Gauge, Histogram, Key, KeyName, Label, Metadata, Record
 
 /// Doubles the backslashes of label values for the exporter.
 ///
-/// The exporter takes a backslash before another one, or before a quote, for an escape that the caller has made. `a\b` and `a\\b` would then be two series
-/// with the same text, of which Prometheus drops one.
+/// The exporter takes a backslash before another one, or before a quote, for an escape that the caller has made. `a\b`
+/// and `a\\b` would then be two series with the same text, of which Prometheus drops one.
 pub struct ExactLabels<R>(pub R);
 
 /// The key with doubled backslashes. `None` if it has none.

@@ -10,14 +10,14 @@ use tickwire_trust::{BadAuthority, parse_authorities};
 const SETTING: &str = "client_ca";
 
 /// Checks the certificates of clients. A client may also connect without one.
-pub(super) struct ClientAuthority {
+pub(super) struct ClientCa {
     pub(super) verifier: Arc<dyn ClientCertVerifier>,
     /// The digest of the file.
     pub(super) digest: Vec<u8>,
 }
 
-impl ClientAuthority {
-    /// Reads the certificates of the authority.
+impl ClientCa {
+    /// Reads the certificates of the CAs.
     pub(super) fn read(file: &Path) -> Result<Self, IdentityError> {
         check_authority(SETTING, file)?;
         let text = read(SETTING, file)?;

@@ -25,7 +25,7 @@ use tickwire_timing::Throttle;
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
-use self::client_certificate::ClientAuthority;
+use self::client_certificate::ClientCa;
 use crate::metrics;
 
 /// The protocols that a port offers over TLS.
@@ -117,8 +117,8 @@ impl Tls {
         }
     }
 
-    /// Checks the files regularly until cancelled. It compares their contents, not their times. In a mounted Kubernetes Secret, a symbolic link is
-    /// changed, and the new file can be older than the previous one.
+    /// Checks the files regularly until cancelled. It compares their contents, not their times. In a mounted Kubernetes
+    /// Secret, a symbolic link is changed, and the new file can be older than the previous one.
     pub async fn watch(self: Arc<Self>, every: Duration, cancel: CancellationToken) {
         let mut ticks = tokio::time::interval(every);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -150,11 +150,11 @@ impl Tls {
 impl Served {
     fn read(files: &TlsFiles) -> Result<Self, IdentityError> {
         let Identity { certified, validity, mut digest } = Identity::read(files)?;
-        let authority = files.client_ca.as_deref().map(ClientAuthority::read).transpose()?;
-        digest.extend(authority.iter().flat_map(|authority| authority.digest.iter().copied()));
+        let ca = files.client_ca.as_deref().map(ClientCa::read).transpose()?;
+        digest.extend(ca.iter().flat_map(|ca| ca.digest.iter().copied()));
         let http = config(certified.clone(), None);
         let mut grpc = http.clone();
-        let other = config(certified, authority.map(|authority| authority.verifier));
+        let other = config(certified, ca.map(|ca| ca.verifier));
         let mut coap = other.clone();
         coap.alpn_protocols = vec![b"coap".to_vec()];
         let mut http = http;
@@ -176,8 +176,9 @@ impl Served {
     }
 }
 
-/// TLS 1.2 and 1.3 with the default cipher suites of rustls. Reconnecting clients resume their session with a ticket, which saves a signature for
-/// each and needs no memory on the server. The ticket keys are created with each certificate, so that no session outlives it.
+/// TLS 1.2 and 1.3 with the default cipher suites of rustls. Reconnecting clients resume their session with a ticket,
+/// which saves a signature for each and needs no memory on the server. The ticket keys are created with each
+/// certificate, so that no session outlives it.
 fn config(certified: CertifiedKey, clients: Option<Arc<dyn ClientCertVerifier>>) -> ServerConfig {
     let builder = ServerConfig::builder_with_provider(certificates::provider())
         .with_safe_default_protocol_versions()

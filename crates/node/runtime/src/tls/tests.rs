@@ -5,11 +5,11 @@ use rcgen::{CertificateParams, KeyPair};
 use super::*;
 
 /// Writes a certificate for `localhost` that expires in `year`.
-fn write(folder: &Path, year: i32) -> TlsFiles {
+fn write(directory: &Path, year: i32) -> TlsFiles {
     let mut params = CertificateParams::new(vec!["localhost".to_owned()]).unwrap();
     params.not_after = rcgen::date_time_ymd(year, 1, 1);
     let key = KeyPair::generate().unwrap();
-    let files = TlsFiles { cert: folder.join("tls.crt"), key: folder.join("tls.key"), client_ca: None };
+    let files = TlsFiles { cert: directory.join("tls.crt"), key: directory.join("tls.key"), client_ca: None };
     fs::write(&files.cert, params.self_signed(&key).unwrap().pem()).unwrap();
     fs::write(&files.key, key.serialize_pem()).unwrap();
     files
@@ -17,11 +17,11 @@ fn write(folder: &Path, year: i32) -> TlsFiles {
 
 #[test]
 fn valid_certificate_replaces_old_one_and_invalid_does_not() {
-    let folder = tempfile::tempdir().unwrap();
-    let tls = Tls::new(write(folder.path(), 2090)).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let tls = Tls::new(write(directory.path(), 2090)).unwrap();
     let first = tls.config(Alpn::Http);
     assert_eq!(tls.reload().unwrap(), Reloaded::Unchanged);
-    write(folder.path(), 2091);
+    write(directory.path(), 2091);
     assert_eq!(tls.reload().unwrap(), Reloaded::Replaced);
     let second = tls.config(Alpn::Http);
     assert!(!Arc::ptr_eq(&first, &second));
@@ -30,22 +30,22 @@ fn valid_certificate_replaces_old_one_and_invalid_does_not() {
     assert!(Arc::ptr_eq(&second, &tls.config(Alpn::Http)));
     fs::remove_file(&tls.files.cert).unwrap();
     assert!(matches!(tls.reload().unwrap_err(), IdentityError::Unreadable { setting: "cert", .. }));
-    write(folder.path(), 2092);
+    write(directory.path(), 2092);
     assert_eq!(tls.reload().unwrap(), Reloaded::Replaced);
 }
 
 #[test]
 fn validity_ends_with_certificate() {
-    let folder = tempfile::tempdir().unwrap();
-    let identity = Identity::read(&write(folder.path(), 2030)).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let identity = Identity::read(&write(directory.path(), 2030)).unwrap();
     assert_eq!(identity.validity.ends.as_secs(), 1_893_456_000);
 }
 
 /// Each message names the file, its content and the expected content. No message contains a part of a key.
 #[test]
 fn unusable_certificate_files_are_explained() {
-    let folder = tempfile::tempdir().unwrap();
-    let files = write(folder.path(), 2090);
+    let directory = tempfile::tempdir().unwrap();
+    let files = write(directory.path(), 2090);
     let (cert, key) = (fs::read_to_string(&files.cert).unwrap(), fs::read_to_string(&files.key).unwrap());
     let other = KeyPair::generate().unwrap().serialize_pem();
     let broken_base64 = cert.replacen("MII", "!!!", 1);
@@ -78,8 +78,8 @@ fn unusable_certificate_files_are_explained() {
 /// A mounted Kubernetes Secret is a symbolic link to a directory. To change the Secret, Kubernetes changes the link.
 #[tokio::test(start_paused = true)]
 async fn changed_symbolic_link_is_noticed() {
-    let folder = tempfile::tempdir().unwrap();
-    let [old, new, link] = ["old", "new", "data"].map(|name| folder.path().join(name));
+    let directory = tempfile::tempdir().unwrap();
+    let [old, new, link] = ["old", "new", "data"].map(|name| directory.path().join(name));
     fs::create_dir(&old).unwrap();
     fs::create_dir(&new).unwrap();
     write(&new, 2091);
@@ -90,8 +90,8 @@ async fn changed_symbolic_link_is_noticed() {
     let (first, cancel) = (tls.config(Alpn::Http), CancellationToken::new());
     let mut watching = tokio::task::JoinSet::new();
     watching.spawn(Arc::clone(&tls).watch(Duration::from_secs(5), cancel.clone()));
-    std::os::unix::fs::symlink(&new, folder.path().join("next")).unwrap();
-    fs::rename(folder.path().join("next"), &link).unwrap();
+    std::os::unix::fs::symlink(&new, directory.path().join("next")).unwrap();
+    fs::rename(directory.path().join("next"), &link).unwrap();
     for _ in 0..1_000 {
         if !Arc::ptr_eq(&first, &tls.config(Alpn::Http)) {
             cancel.cancel();

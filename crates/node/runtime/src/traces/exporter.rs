@@ -1,6 +1,7 @@
 //! Sends spans to the collector, and counts them by its answer.
 //!
-//! The exporter of `opentelemetry-otlp` reports success even if the collector has rejected some of the spans, so this one makes the call itself.
+//! The exporter of `opentelemetry-otlp` reports success even if the collector has rejected some of the spans, so this
+//! one makes the call itself.
 
 use std::time::{Duration, Instant};
 
@@ -41,7 +42,8 @@ const BACKOFF: Backoff = Backoff { first: Duration::from_millis(200), cap: Durat
 pub(super) struct Exporter {
     endpoint: Endpoint,
     tls: ClientTls,
-    /// It reconnects by itself, so it stays only as long as the files that it was built from.
+    /// The channel, and the TLS files that it was built from. It would reconnect with the old files for ever, so it is
+    /// replaced when they change.
     channel: Mutex<(TlsContents, Channel)>,
     headers: MetadataMap,
     /// How long a batch may take, with all its attempts.
@@ -73,7 +75,7 @@ impl Exporter {
         })
     }
 
-    /// A client with the files of TLS as they are now, or as they last were usable. The thread that exports may block.
+    /// A client with the current TLS files, or with the last usable ones. The thread that exports may block.
     fn current_client(&self) -> TraceServiceClient<Channel> {
         static LOGGED: Throttle = Throttle::new(Duration::from_mins(1));
         let _entered = self.runtime.enter();
