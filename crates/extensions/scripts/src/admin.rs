@@ -12,38 +12,41 @@ use axum::{
 };
 use serde::Deserialize;
 use serde_json::json;
-use tickwire_logic::{FILE_BYTES_MAX, Share, VersionId, is_name};
+use tickwire_logic::{FILE_BYTES_MAX, Percentage, VersionId, is_name};
 use tickwire_node::{
     operate::{admin::no_store, observe::Observer},
     protocols::{http::body, problem::HttpProblem},
 };
 use tickwire_runtime::{telemetry, telemetry::truncated};
 
-use super::{Changed, Logic, LogicError};
+use super::{Changed, ScriptError, Scripts};
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Params {
-    share: Option<String>,
+    #[serde(rename = "share")]
+    percentage: Option<String>,
     version: Option<String>,
-    /// The name of the file, for the places in errors.
+    /// The name of the uploaded file, which error messages show before the line number.
     file: Option<String>,
 }
 
-/// A request to change a script. A script decides on the rights of clients, so this needs a key on loopback too.
-struct Order {
+/// A request to change a script. Scripts decide on the permissions of clients, so this needs an API key even on
+/// loopback.
+struct ChangeRequest {
     name: String,
     key: Arc<str>,
-    share: Share,
+    percentage: Percentage,
     params: Params,
 }
 
-impl FromRequestParts<Arc<Observer>> for Order {
+impl FromRequestParts<Arc<Observer>> for ChangeRequest {
     type Rejection = HttpProblem;
 
     async fn from_request_parts(parts: &mut Parts, state: &Arc<Observer>) -> Result<Self, HttpProblem> {
         let operator = state.settings.load().auth.identify_request(&parts.headers).await?;
         operator.may_administer()?;
+
         let invalid = |detail: String| HttpProblem::bad_request("invalid_params", detail);
         let Path::<String>(name) =
             Path::from_request_parts(parts, state).await.map_err(|error| invalid(error.body_text()))?;
@@ -51,29 +54,30 @@ impl FromRequestParts<Arc<Observer>> for Order {
             let expected = "1 to 64 letters, digits, -, _ and points, beginning with a letter or digit";
             return Err(invalid(format!("{:?} is not the name of a script; expected {expected}.", truncated(&name))));
         }
+
         let Query::<Params>(params) = Query::try_from_uri(&parts.uri).map_err(|error| invalid(error.body_text()))?;
-        let share =
-            params.share.as_deref().map_or(Ok(Share::ALL), |share| truncated(share).parse()).map_err(invalid)?;
-        Ok(Self { name, key: operator.name().cloned().unwrap_or_default(), share, params })
+        let percentage = params.percentage.as_deref().map_or(Ok(Percentage::ALL), |text| truncated(text).parse());
+        let percentage = percentage.map_err(invalid)?;
+        Ok(Self { name, key: operator.name().cloned().unwrap_or_default(), percentage, params })
     }
 }
 
-pub(super) fn routes(logic: Arc<Logic>) -> Router<Arc<Observer>> {
+pub(super) fn routes(scripts: Arc<Scripts>) -> Router<Arc<Observer>> {
     Router::new()
         .route("/logic", get(list))
         .route("/logic/{name}", post(push).delete(remove))
         .route("/logic/{name}/use", post(use_version))
         .route("/logic/{name}/back", post(back))
-        .route_layer(Extension(logic))
+        .route_layer(Extension(scripts))
 }
 
-async fn list(Extension(logic): Extension<Arc<Logic>>) -> Result<Response, HttpProblem> {
-    Ok(no_store(json!({"versions": logic.list().await.map_err(problem)?})))
+async fn list(Extension(scripts): Extension<Arc<Scripts>>) -> Result<Response, HttpProblem> {
+    Ok(no_store(json!({"versions": scripts.list().await.map_err(problem)?})))
 }
 
 async fn push(
-    Extension(logic): Extension<Arc<Logic>>,
-    order: Order,
+    Extension(scripts): Extension<Arc<Scripts>>,
+    request: ChangeRequest,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, HttpProblem> {
@@ -84,35 +88,44 @@ async fn push(
         }
         _ => problem,
     })?;
-    let label = format!("{}@{}", order.name, VersionId::of(&file));
-    let pushed = logic.push(&order.name, file, order.share, &order.key).await;
-    // A version that is refused has no name that the operator knows.
-    let name = order.params.file.as_deref().unwrap_or(&order.name);
-    answer(&order, pushed.map_err(|error| LogicError { message: error.message.replacen(&label, name, 1), ..error }))
+
+    let label = format!("{}@{}", request.name, VersionId::of(&file));
+    let pushed = scripts.push(&request.name, file, request.percentage, &request.key).await;
+    // The operator does not know the id of a refused version, so the error names the file instead.
+    let name = request.params.file.as_deref().unwrap_or(&request.name);
+    response(
+        &request,
+        pushed.map_err(|error| ScriptError { message: error.message.replacen(&label, name, 1), ..error }),
+    )
 }
 
-async fn use_version(Extension(logic): Extension<Arc<Logic>>, order: Order) -> Result<Response, HttpProblem> {
+async fn use_version(
+    Extension(scripts): Extension<Arc<Scripts>>,
+    request: ChangeRequest,
+) -> Result<Response, HttpProblem> {
     let missing = || HttpProblem::bad_request("invalid_params", "The parameter version is missing.");
-    let id = VersionId::typed(order.params.version.as_deref().ok_or_else(missing)?);
-    answer(&order, logic.use_version(&order.name, id, order.share, &order.key).await)
+    let id = VersionId::typed(request.params.version.as_deref().ok_or_else(missing)?);
+    response(&request, scripts.use_version(&request.name, id, request.percentage, &request.key).await)
 }
 
-async fn back(Extension(logic): Extension<Arc<Logic>>, order: Order) -> Result<Response, HttpProblem> {
-    answer(&order, logic.back(&order.name, &order.key).await)
+async fn back(Extension(scripts): Extension<Arc<Scripts>>, request: ChangeRequest) -> Result<Response, HttpProblem> {
+    response(&request, scripts.back(&request.name, &request.key).await)
 }
 
-async fn remove(Extension(logic): Extension<Arc<Logic>>, order: Order) -> Result<Response, HttpProblem> {
-    answer(&order, logic.remove(&order.name, &order.key).await)
+async fn remove(Extension(scripts): Extension<Arc<Scripts>>, request: ChangeRequest) -> Result<Response, HttpProblem> {
+    response(&request, scripts.remove(&request.name, &request.key).await)
 }
 
-fn answer(order: &Order, changed: Result<Changed, LogicError>) -> Result<Response, HttpProblem> {
+fn response(request: &ChangeRequest, changed: Result<Changed, ScriptError>) -> Result<Response, HttpProblem> {
     let Changed { versions, nodes, warnings } = changed.map_err(problem)?;
-    let running: Vec<_> =
-        versions.running().map(|(id, share)| json!({"version": id, "share_percent": share.percent()})).collect();
-    Ok(no_store(json!({"script": order.name, "running": running, "nodes": nodes, "warnings": warnings})))
+    let running: Vec<_> = versions
+        .running()
+        .map(|(id, percentage)| json!({"version": id, "share_percent": percentage.percent()}))
+        .collect();
+    Ok(no_store(json!({"script": request.name, "running": running, "nodes": nodes, "warnings": warnings})))
 }
 
-fn problem(LogicError { code, message }: LogicError) -> HttpProblem {
+fn problem(ScriptError { code, message }: ScriptError) -> HttpProblem {
     telemetry::refused(code, "a request about scripts is refused", &message);
     let status = match code {
         "no_such_script" | "no_such_version" => StatusCode::NOT_FOUND,

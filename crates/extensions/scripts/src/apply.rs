@@ -1,4 +1,5 @@
-//! Applies the effects of calls, apart from changes of states. Each script has one task for that, so its effects keep their order, and its floods delay no other script.
+//! Applies the effects of calls, except changes to states. Each script has its own task for this, so its effects keep
+//! their order, and a flood of them delays no other script.
 
 use std::{
     sync::{Arc, atomic::Ordering::Relaxed},
@@ -18,26 +19,26 @@ use tickwire_topics::room::PublishError;
 use tokio::sync::{mpsc, oneshot};
 
 use super::{
-    Logic,
-    runner::{Answered, Release, Stats, canonical},
+    Scripts,
+    runner::{Answered, Release, Stats, normalized},
 };
 
-/// The calls of one script whose effects can wait. `logic.effects_per_second` limits their size.
+/// The most calls of one script whose effects can be queued. `logic.effects_per_second` limits their size.
 pub(super) const ANSWERS_MAX: usize = 65_536;
 
 /// The pause before an effect is tried again while a queue is full.
 const RETRY: Duration = Duration::from_millis(10);
 
-/// How long effects wait for the message or join that has caused them.
+/// How long effects wait until the message or join that caused them has been handled.
 const RELEASE_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// The lines that one version may write to the log.
+/// The rate at which one version may write log lines.
 const LOG_LINES: RateLimit = RateLimit::every(Duration::from_millis(10), 100);
 
-/// An effect that has begun. The rest only reports its result.
+/// An effect that passed its checks. The future sends it, and returns the result.
 type Begun = BoxFuture<'static, Result<(), EffectError>>;
 
-impl Logic {
+impl Scripts {
     pub(super) async fn apply_effects(self: Arc<Self>, mut answers: mpsc::Receiver<Answered>) {
         while let Some(answered) = answers.recv().await {
             let Answered { job, version, answer, effects, at, released } = answered;
@@ -56,19 +57,21 @@ impl Logic {
         if let Some(released) = released.filter(|_| !effects.is_empty()) {
             let _ = tokio::time::timeout_at((since + RELEASE_TIMEOUT).into(), released).await;
         }
+
         for effect in effects {
             let name = effect.name();
             let mut begun = self.begin(stats, &effect);
-            while begun.as_ref().is_err_and(|error| error.code == "busy") && since.elapsed() < self.scripts.config.wait
-            {
+            while begun.as_ref().is_err_and(|error| error.code == "busy") && since.elapsed() < self.runner.config.wait {
                 tokio::time::sleep(RETRY).await;
                 begun = self.begin(stats, &effect);
             }
+
             let stats = Arc::clone(stats);
             let report = move |result: Result<(), EffectError>| match result {
                 Ok(()) => drop(stats.effects_applied.fetch_add(1, Relaxed)),
                 Err(EffectError { code, message }) => stats.dropped(1, name, code, &message),
             };
+
             // The first poll sends it, so the effects keep their order.
             match begun.map(|mut rest| ((&mut rest).now_or_never(), rest)) {
                 Ok((None, rest)) => self.spawn("script effect", rest.map(report)),
@@ -91,9 +94,11 @@ impl Logic {
             }
             Effect::Broadcast { topic, event, payload } => self.broadcast(topic, event, payload),
             Effect::Send { user, payload } => {
-                let message = effects::user_message(devices, user, canonical(Payload::Json(payload.clone())).bytes())?;
-                if devices
-                    .settings()
+                let message = effects::user_message(devices, user, normalized(Payload::Json(payload.clone())).bytes())?;
+                if self
+                    .core
+                    .settings
+                    .load()
                     .channel_of(&format!("user:{user}"))
                     .is_none_or(|it| !matches!(it.rule.kind, ChannelKind::Topic { .. }))
                 {
@@ -122,20 +127,23 @@ impl Logic {
         }
     }
 
-    /// Sends to a room, or to a topic of devices that belongs to nobody. The topics of a device would call the hook `device`.
+    /// Sends to a room, or to an MQTT topic that belongs to no user or device. A message on a device's topic would call
+    /// the hook `device`, and effects must not trigger hooks.
     fn broadcast(&self, name: &str, event: &str, payload: &Bytes) -> Result<Begun, EffectError> {
-        let settings = self.devices.settings();
+        let settings = self.core.settings.load();
         let unmatched = || effects::unmatched(&settings, name);
         let topic = Topic::new(name).map_err(|_| unmatched())?;
         let setting = settings.channel_of(&topic).ok_or_else(unmatched)?;
-        let message = effects::room_message(&settings, event, canonical(Payload::Json(payload.clone())))?;
+        let message = effects::room_message(&settings, event, normalized(Payload::Json(payload.clone())))?;
+
         if let Some(room) = &setting.room {
             let not_sent = |error: PublishError| EffectError::new(error.code(), "the room has not taken the message");
-            return match self.devices.core.rooms.publish(room.history, &topic, message, None, Moment::now()) {
+            return match self.core.rooms.publish(room.history, &topic, message, None, Moment::now()) {
                 Answer::Ready(Err(error)) => Err(not_sent(error)),
                 sent => Ok(Box::pin(async move { sent.wait().await.map_err(not_sent) })),
             };
         }
+
         match self.devices.broker.publish(effects::topic_message(&self.devices, name, message.payload.bytes())?) {
             Published::Now(Err(refusal)) => Err(refusal.into()),
             published => Ok(Box::pin(async move { Ok(published.result().await.map(drop)?) })),

@@ -1,6 +1,8 @@
-//! The scripts of the cluster, in an internal shared state. So they have an order, copies, conditions and the store, like any state.
+//! The catalog lists the scripts of the cluster. It is an internal shared state, so it is ordered, replicated and saved
+//! like any other state, and supports conditional changes.
 //!
-//! The record `script:NAME` has the [`Versions`] of a script. The record `file:NAME@VERSION` has a file, deflated and in base64.
+//! The record `script:NAME` has the [`Versions`] of a script. The record `file:NAME@VERSION` has a file, deflated and
+//! in base64.
 
 use std::{
     collections::BTreeMap,
@@ -21,16 +23,16 @@ use tickwire_pubsub::{Stamp, Topic};
 use tokio::sync::watch;
 
 use super::{
-    LogicError,
+    ScriptError,
     states::{StateCopies, StateCopy},
 };
 
 const SCRIPTS_MAX: usize = 256;
 
-/// How often a change is tried while others change the same script.
+/// How often a change is attempted if it conflicts with other changes to the same script.
 const ATTEMPTS: usize = 10;
 
-/// The size is the largest that nodes can send each other.
+/// The limits of the catalog. Its total size is the largest that nodes can send each other.
 const RULE: StateConfig = StateConfig {
     tick: Duration::ZERO,
     keep: Duration::MAX,
@@ -52,7 +54,7 @@ pub(super) fn file_key(name: &str, id: &VersionId) -> String {
 }
 
 impl Catalog {
-    /// Waits until the node has the state.
+    /// Waits until this node has a copy of the catalog.
     pub(super) async fn open(states: &StateCopies) -> Option<Self> {
         states.open(&Topic::new(SCRIPTS_STATE).expect("the topic is short")).await.map(Self)
     }
@@ -72,18 +74,19 @@ impl Catalog {
         serde_json::from_slice(&self.0.read(&script_key(name)).json?).ok()
     }
 
-    /// The file of a version, [packed](pack).
+    /// The record with the [compressed](compress) file of a version.
     pub(super) fn file(&self, name: &str, id: &VersionId) -> Option<Bytes> {
         self.0.read(&file_key(name, id)).json
     }
 
-    /// Changes the versions of a script, or removes it. `file` is the packed file of a push.
+    /// Changes the versions of a script, or removes the script if `change` is `None`. `file` is the compressed file of
+    /// a push.
     pub(super) async fn change(
         &self,
         name: &str,
         change: Option<&VersionChange>,
         file: Option<&str>,
-    ) -> Result<Versions, LogicError> {
+    ) -> Result<Versions, ScriptError> {
         let key = script_key(name);
         for _ in 0..ATTEMPTS {
             let record = self.0.read(&key);
@@ -91,9 +94,11 @@ impl Catalog {
             if before.is_none() {
                 self.check_new(name, change)?;
             }
+
             let before = before.unwrap_or_default();
             let after = change.map(|change| before.changed(change, Moment::now().unix_us)).transpose();
             let after = after.map_err(|error| not_possible(name, &error))?.unwrap_or_default();
+
             let is_gone = |id: &&VersionId| after.kept.iter().all(|kept| kept.id != **id);
             let mut drop: Vec<_> =
                 before.kept.iter().map(|kept| &kept.id).filter(is_gone).map(|id| file_key(name, id)).collect();
@@ -105,6 +110,7 @@ impl Catalog {
             if let (Some(VersionChange::Push { id, .. }), Some(file)) = (change, file) {
                 put.insert(file_key(name, id), Value::from(file));
             }
+
             let json = json!({"put": put, "drop": drop, "if": {&key: record.seq}, "epoch": record.epoch}).to_string();
             match self.0.change(&json.into(), &RULE).await {
                 Ok(true) => return Ok(after),
@@ -112,21 +118,21 @@ impl Catalog {
                 Err(problem) if problem.code == "state_full" => {
                     let message =
                         "the versions of all scripts would have more than 48 MiB; remove a script that is not needed";
-                    return Err(LogicError::new("too_many_scripts", message));
+                    return Err(ScriptError::new("too_many_scripts", message));
                 }
-                Err(problem) if problem.code == "not_at_edge" => return Err(LogicError::not_at_edge()),
-                Err(problem) => return Err(LogicError::new("logic_unavailable", problem.message)),
+                Err(problem) if problem.code == "not_at_edge" => return Err(ScriptError::not_at_edge()),
+                Err(problem) => return Err(ScriptError::new("logic_unavailable", problem.message)),
             }
         }
-        Err(LogicError::new("logic_unavailable", "others change the script at the same time; try again"))
+        Err(ScriptError::new("logic_unavailable", "others change the script at the same time; try again"))
     }
 
-    fn check_new(&self, name: &str, change: Option<&VersionChange>) -> Result<(), LogicError> {
+    fn check_new(&self, name: &str, change: Option<&VersionChange>) -> Result<(), ScriptError> {
         if !matches!(change, Some(VersionChange::Push { .. })) {
-            return Err(LogicError::no_script(name));
+            return Err(ScriptError::no_script(name));
         }
         if self.scripts().len() >= SCRIPTS_MAX {
-            return Err(LogicError::new(
+            return Err(ScriptError::new(
                 "too_many_scripts",
                 format!("the cluster has {SCRIPTS_MAX} scripts; remove one"),
             ));
@@ -135,19 +141,19 @@ impl Catalog {
     }
 }
 
-fn not_possible(name: &str, error: &VersionError) -> LogicError {
-    LogicError::new("no_such_version", format!("{name}: {error}"))
+fn not_possible(name: &str, error: &VersionError) -> ScriptError {
+    ScriptError::new("no_such_version", format!("{name}: {error}"))
 }
 
-/// A file as the text of its record.
-pub(super) fn pack(file: &[u8]) -> String {
+/// Turns a file into the text of its record.
+pub(super) fn compress(file: &[u8]) -> String {
     let mut encoder = DeflateEncoder::new(Vec::new(), Compression::default());
     let deflated = encoder.write_all(file).and_then(|()| encoder.finish());
     STANDARD.encode(deflated.expect("writing to memory does not fail"))
 }
 
-/// The file in a record. `None` if the record is damaged.
-pub(super) fn unpack(record: &[u8]) -> Option<Vec<u8>> {
+/// Reads the file from its record. `None` if the record is damaged.
+pub(super) fn decompress(record: &[u8]) -> Option<Vec<u8>> {
     let deflated = STANDARD.decode(serde_json::from_slice::<String>(record).ok()?).ok()?;
     let mut file = Vec::new();
     DeflateDecoder::new(&deflated[..]).take(FILE_BYTES_MAX as u64 + 1).read_to_end(&mut file).ok()?;

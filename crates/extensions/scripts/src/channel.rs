@@ -19,14 +19,14 @@ use tickwire_pubsub::{Payload, json::append_members};
 use tickwire_topics::presence::meta_in;
 use tokio::sync::oneshot;
 
-use super::runner::{Admission, Caller, GuardedMessage, Member, Scripts, canonical, client_of};
+use super::runner::{Admission, Caller, GuardedMessage, Member, Runner, client_of, normalized};
 
-/// Asks a script before the joins and events of another kind.
+/// Wraps another kind of channel, and asks a script before each join and event.
 pub(crate) struct GuardedKind(Arc<Guarded>);
 
 struct Guarded {
     kind: Arc<dyn Kind>,
-    scripts: Arc<Scripts>,
+    runner: Arc<Runner>,
     script: Arc<str>,
     gate: Gate,
     /// `None` for a state.
@@ -35,15 +35,10 @@ struct Guarded {
 }
 
 impl GuardedKind {
-    pub(crate) fn new(
-        kind: Arc<dyn Kind>,
-        scripts: &Arc<Scripts>,
-        script: &Arc<str>,
-        setting: &ChannelSetting,
-    ) -> Self {
+    pub(crate) fn new(kind: Arc<dyn Kind>, runner: &Arc<Runner>, script: &Arc<str>, setting: &ChannelSetting) -> Self {
         Self(Arc::new(Guarded {
             kind,
-            scripts: Arc::clone(scripts),
+            runner: Arc::clone(runner),
             script: Arc::clone(script),
             gate: setting.gate,
             room: setting.room.clone(),
@@ -61,14 +56,15 @@ impl Kind for GuardedKind {
         let Some(client) = client(&request.socket) else {
             return Refusal::reason("unauthorized").into();
         };
+
         let guarded = Arc::clone(&self.0);
         Joining::later(async move {
             let refused = |refusal: GuardRefusal| Refusal::reason(refusal.reason());
-            let admitted =
-                guarded.scripts.join(&guarded.script, client.clone(), &request.topic, request.params.clone());
+            let admitted = guarded.runner.join(&guarded.script, client.clone(), &request.topic, request.params.clone());
             let Admission { member, extra, release } = admitted.await.map_err(refused)?;
             let handle = request.handle.clone();
             member.on_expulsion(move || handle.interrupt());
+
             guarded.check_presence(client, &mut request).await.map_err(refused)?;
             let topic = request.topic.as_str().into();
             let joined = match guarded.kind.join(request) {
@@ -76,6 +72,7 @@ impl Kind for GuardedKind {
                 Joining::Pending(decision) => decision.await?,
             };
             drop(release);
+
             let around =
                 |channel| GuardedChannel { channel: Arc::new(Mutex::new(channel)), guarded, topic, _member: member };
             Ok(with_extra(joined, extra).around(around))
@@ -84,14 +81,15 @@ impl Kind for GuardedKind {
 }
 
 fn with_extra(joined: Joined, extra: Option<Payload>) -> Joined {
-    let Some(Payload::Json(extra)) = extra.map(canonical) else { return joined };
+    let Some(Payload::Json(extra)) = extra.map(normalized) else { return joined };
     let mut reply = Vec::new();
     append_members(&mut reply, joined.response().bytes(), |out| out.extend(b"\"logic\":".iter().chain(&extra)));
     joined.reply(Payload::Json(reply.into()))
 }
 
 struct GuardedChannel {
-    /// Each event that waits for the guard shares it, so it lives until the last message of its client is sent. Only the worker locks it.
+    /// Events that wait for the guard share the channel, so that it outlives the client's last message. Only the
+    /// socket's worker locks it.
     channel: Arc<Mutex<Box<dyn Channel>>>,
     guarded: Arc<Guarded>,
     topic: Arc<str>,
@@ -99,16 +97,18 @@ struct GuardedChannel {
 }
 
 impl Guarded {
-    /// Others see the parameter `presence` of a join, so it passes the guard like a `presence_update`.
+    /// Other clients see the join parameter `presence`, so the guard checks it like a `presence_update`.
     async fn check_presence(&self, client: Client, request: &mut JoinRequest) -> Result<(), GuardRefusal> {
         let is_shown = self.has_presence && self.gate.may_write(&request.socket, &request.topic);
         let Some(meta) = meta_in(&request.params).filter(|_| is_shown) else { return Ok(()) };
         let payload = Payload::Json(meta.get().to_owned().into());
         let topic = request.topic.as_str().into();
         let message = GuardedMessage { client, topic, event: "presence_update".into(), payload };
+
         let (sender, decision) = oneshot::channel();
-        self.scripts.message(&self.script, message, Caller::Anywhere, move |decision, _| drop(sender.send(decision)));
+        self.runner.message(&self.script, message, Caller::Anywhere, move |decision, _| drop(sender.send(decision)));
         let meta = decision.await.unwrap_or(Err(GuardRefusal::Unavailable))?;
+
         let mut params: BTreeMap<String, &RawValue> =
             serde_json::from_slice(request.params.bytes()).unwrap_or_default();
         params.insert("presence".to_owned(), serde_json::from_slice(meta.bytes()).map_err(|_| GuardRefusal::Failed)?);
@@ -116,7 +116,8 @@ impl Guarded {
         Ok(())
     }
 
-    /// Why the channel would refuse an event whatever its payload is. This decides in its place, so no event can pass without the guard.
+    /// The reason for which the wrapped channel would refuse an event regardless of its payload. Such events are
+    /// refused here, so that the wrapped channel only gets events that the guard has checked.
     fn refusal(&self, event: &str, context: &Context<'_>) -> Option<&'static str> {
         let is_in = |events: &[String]| events.iter().any(|known| known == event);
         let needs_right = match &self.room {
@@ -129,9 +130,9 @@ impl Guarded {
         (needs_right && !self.gate.may_write(context.socket(), context.topic())).then_some("unauthorized")
     }
 
-    /// Whether the script is there for a client, and has no hook `message`.
+    /// Whether this client's version of the script is loaded, and has no hook `message`.
     fn ignores_messages(&self, client: &Client) -> bool {
-        let version = self.scripts.find(&self.script).and_then(|script| script.version_for(&client.subject()));
+        let version = self.runner.find(&self.script).and_then(|script| script.version_for(&client.subject()));
         version.is_some_and(|version| version.guards_topics() && !version.manifest().has(Hook::Message))
     }
 }
@@ -143,13 +144,15 @@ impl Channel for GuardedChannel {
         if Arc::strong_count(&self.channel) == 1 && guarded.ignores_messages(&client) {
             return self.channel.lock().handle(event, payload, context);
         }
+
         if let Some(reason) = guarded.refusal(event, context) {
             return refuse(context, reason);
         }
         let Some(postponed) = context.postpone() else {
-            guarded.scripts.report(&guarded.script, &client, &GuardRefusal::Busy);
+            guarded.runner.report(&guarded.script, &client, &GuardRefusal::Busy);
             return refuse(context, "busy");
         };
+
         let event: Arc<str> = event.into();
         let message = GuardedMessage {
             client,
@@ -158,7 +161,7 @@ impl Channel for GuardedChannel {
             payload: payload.clone(),
         };
         let channel = Arc::clone(&self.channel);
-        guarded.scripts.message(&guarded.script, message, Caller::Anywhere, move |decision, release| {
+        guarded.runner.message(&guarded.script, message, Caller::Anywhere, move |decision, release| {
             postponed.resume(move |context| {
                 let _release = release;
                 match decision {

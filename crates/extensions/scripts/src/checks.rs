@@ -4,24 +4,24 @@ use std::sync::Arc;
 
 use tickwire_access::{permissions::Action, settings::ActiveSettings};
 use tickwire_config::{Access, ChannelKind, PublishMode};
-use tickwire_logic::{Compiled, Hook, Manifest, Share, find_cycle};
+use tickwire_logic::{Compiled, Hook, Manifest, Percentage, find_cycle};
 
-use super::{runner::Scripts, states::topic_of};
+use super::{runner::Runner, states::topic_of};
 
-/// The codes of errors that other nodes can send.
+/// The error codes with which another node can refuse a script.
 pub(super) const CODES: [&str; 4] = ["invalid_script", "unsafe_state", "logic_unsupported", "logic_unavailable"];
 
 /// Why a script cannot be used, or its versions cannot be changed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
-pub struct LogicError {
+pub struct ScriptError {
     /// A stable code of `docs/codes.md`.
-    pub code: &'static str,
-    pub message: String,
+    pub(crate) code: &'static str,
+    pub(crate) message: String,
 }
 
-impl LogicError {
-    pub fn new(code: &'static str, message: impl Into<String>) -> Self {
+impl ScriptError {
+    pub(crate) fn new(code: &'static str, message: impl Into<String>) -> Self {
         Self { code, message: message.into() }
     }
 
@@ -35,7 +35,7 @@ impl LogicError {
 }
 
 /// Refuses a script whose states clients could change, or read if they are private.
-pub(super) fn check_states(settings: &ActiveSettings, script: &Compiled) -> Result<(), LogicError> {
+pub(super) fn check_states(settings: &ActiveSettings, script: &Compiled) -> Result<(), ScriptError> {
     let manifest = script.manifest();
     for state in &manifest.states {
         let topic = topic_of(state);
@@ -53,10 +53,11 @@ pub(super) fn check_states(settings: &ActiveSettings, script: &Compiled) -> Resu
                     "{} uses {topic}, but auth.publish = \"open\" lets everybody change states; set it to \"key\"",
                     script.label()
                 );
-                return Err(LogicError::new("unsafe_state", message));
+                return Err(ScriptError::new("unsafe_state", message));
             }
             Some(_) => continue,
         };
+
         let join = if is_private { "\njoin = \"nobody\"" } else { "" };
         let message = format!(
             "{} uses {topic}, but {cause}. Add this rule before the other [[channel]] rules of each node, and reload the nodes. If it is the \
@@ -65,19 +66,19 @@ pub(super) fn check_states(settings: &ActiveSettings, script: &Compiled) -> Resu
             script.label(),
             topic.as_str(),
         );
-        return Err(LogicError::new("unsafe_state", message));
+        return Err(ScriptError::new("unsafe_state", message));
     }
     Ok(())
 }
 
-/// The settings that name a script as a guard.
+/// Where the settings use a script as a guard.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Duties {
+pub(super) struct GuardUses {
     pub(super) rights: bool,
     pub(super) topics: bool,
 }
 
-impl Duties {
+impl GuardUses {
     pub(super) fn of(settings: &ActiveSettings, name: &str) -> Self {
         Self {
             rights: settings.rights_script.as_deref() == Some(name),
@@ -86,45 +87,49 @@ impl Duties {
     }
 }
 
-/// Refuses a version that lacks a guard which the settings name. Returns warnings about hooks and effects that the settings do not serve.
+/// Refuses a version that lacks a hook which the settings rely on. Returns warnings about hooks and effects that cannot
+/// work with these settings.
 pub(super) fn check_guards(
     settings: &ActiveSettings,
     name: &str,
     script: &Compiled,
-) -> Result<Vec<String>, LogicError> {
+) -> Result<Vec<String>, ScriptError> {
     let manifest = script.manifest();
     if manifest.is_for_edge && script.changes_states() {
         let message =
             format!("{}: edge nodes cannot change states; remove edge = true, or the changes", script.label());
-        return Err(LogicError::new("invalid_script", message));
+        return Err(ScriptError::new("invalid_script", message));
     }
-    let duties = Duties::of(settings, name);
+
+    let uses = GuardUses::of(settings, name);
     let mut warnings = Vec::new();
-    if (duties.rights || duties.topics) && !manifest.is_for_edge && !settings.extra.site_keys.is_empty() {
+    if (uses.rights || uses.topics) && !manifest.is_for_edge && !settings.config.site_keys.is_empty() {
         warnings
             .push("the script has no edge = true, so edge locations refuse the clients that it would check".to_owned());
     }
-    warnings.extend(sites_without_states(settings, manifest));
+    warnings.extend(edge_locations_without_states(settings, manifest));
+
     let has_topic_hooks = [Hook::Join, Hook::Message, Hook::Leave].into_iter().any(|hook| manifest.has(hook));
     for (is_named, has_hook, setting, hooks) in [
-        (duties.rights, manifest.has(Hook::Rights), "[auth]", "the hook rights"),
-        (duties.topics, has_topic_hooks, "a [[channel]]", "the hooks join, message and leave"),
+        (uses.rights, manifest.has(Hook::Rights), "[auth]", "the hook rights"),
+        (uses.topics, has_topic_hooks, "a [[channel]]", "the hooks join, message and leave"),
     ] {
         match (is_named, has_hook) {
             (true, false) => {
                 let message =
                     format!("{}: {setting} has logic = {name:?}, but the script lacks {hooks}", script.label());
-                return Err(LogicError::new("invalid_script", message));
+                return Err(ScriptError::new("invalid_script", message));
             }
             (false, true) => warnings.push(format!("nothing calls {hooks} until {setting} has logic = {name:?}")),
             _ => {}
         }
     }
-    if duties.topics && manifest.has(Hook::Join) && settings.config.has_mqtt() {
+
+    if uses.topics && manifest.has(Hook::Join) && settings.config.has_mqtt {
         warnings.push("devices cannot wait for the hook join, so they are refused the rooms of this script".to_owned());
     }
     let is_open = |kind: &ChannelKind, join| *kind == ChannelKind::Ticker && join == Access::Anyone;
-    if duties.rights && settings.channels.iter().any(|setting| is_open(&setting.rule.kind, setting.rule.join)) {
+    if uses.rights && settings.channels.iter().any(|setting| is_open(&setting.rule.kind, setting.rule.join)) {
         warnings.push(
             "clients without a token are not checked, and may read tickers; set join = \"token\" in their [[channel]]"
                 .to_owned(),
@@ -137,6 +142,7 @@ pub(super) fn check_guards(
                 .to_owned(),
         );
     }
+
     let serves = |prefix: &str| {
         let may_match =
             |pattern: String| pattern.starts_with(prefix) || prefix.starts_with(pattern.trim_end_matches('*'));
@@ -157,29 +163,35 @@ pub(super) fn check_guards(
     Ok(warnings)
 }
 
-/// A warning for each state of a script that some sites may not read. They cannot start the script.
-pub(super) fn sites_without_states(settings: &ActiveSettings, manifest: &Manifest) -> Vec<String> {
+/// A warning for each state of a script that some edge locations may not read, because they cannot start the script
+/// then.
+pub(super) fn edge_locations_without_states(settings: &ActiveSettings, manifest: &Manifest) -> Vec<String> {
     let warning = |state: &String| {
         let topic = topic_of(state);
-        let sites = settings.extra.site_keys.keys().map(String::as_str);
-        let sites: Vec<_> = sites
-            .filter(|site| settings.authorize(settings.site(site), Action::ReadForCode, &topic).is_err())
+        let locations = settings.config.site_keys.keys().map(String::as_str);
+        let locations: Vec<_> = locations
+            .filter(|location| settings.authorize(settings.edge_node(location), Action::ReadForCode, &topic).is_err())
             .collect();
-        (!sites.is_empty()).then(|| {
+        (!locations.is_empty()).then(|| {
             format!(
                 "add {topic} to allow in the keys of these edge locations, or they cannot run the script, and refuse the clients that it would check: {}",
-                sites.join(", ")
+                locations.join(", ")
             )
         })
     };
     manifest.states.iter().filter(|_| manifest.is_for_edge).filter_map(warning).collect()
 }
 
-/// Refuses computed symbols that another script computes too, or that depend on themselves through other scripts. With a share, the current
-/// version stays, and can be part of a cycle too.
-pub(super) fn check_derived(scripts: &Scripts, name: &str, script: &Compiled, share: Share) -> Result<(), LogicError> {
-    let invalid = |cause: String| LogicError::new("invalid_script", format!("{}: {cause}", script.label()));
-    let all = scripts.all();
+/// Refuses computed symbols that another script defines too, or that depend on themselves through other scripts. Beside
+/// a canary, the current version keeps running, so it can be part of a cycle too.
+pub(super) fn check_computed_symbols(
+    runner: &Runner,
+    name: &str,
+    script: &Compiled,
+    percentage: Percentage,
+) -> Result<(), ScriptError> {
+    let invalid = |cause: String| ScriptError::new("invalid_script", format!("{}: {cause}", script.label()));
+    let all = runner.all();
     let others = all.values().filter(|other| *other.name != *name);
     let others: Vec<_> =
         others.flat_map(|other| other.running().versions().map(Arc::clone).collect::<Vec<_>>()).collect();
@@ -190,7 +202,8 @@ pub(super) fn check_derived(scripts: &Scripts, name: &str, script: &Compiled, sh
             return Err(invalid(format!("{} computes {symbol} already", other.compiled.label())));
         }
     }
-    let current = all.get(name).filter(|_| share < Share::ALL).and_then(|own| own.running().current.clone());
+
+    let current = all.get(name).filter(|_| percentage < Percentage::ALL).and_then(|own| own.running().current.clone());
     let manifests: Vec<&Manifest> =
         others.iter().chain(&current).map(|other| other.manifest()).chain([script.manifest()]).collect();
     find_cycle(manifests).map_or(Ok(()), |cycle| Err(invalid(cycle)))

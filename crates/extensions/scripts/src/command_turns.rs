@@ -1,4 +1,5 @@
-//! Keeps the commands of scripts to one device in order. Commands that are sent at once can overtake each other between nodes.
+//! Sends the commands of scripts to each device one at a time, because concurrent commands can overtake each other
+//! between nodes.
 
 use std::sync::{Arc, Weak};
 
@@ -11,19 +12,20 @@ use tokio::sync::OwnedMutexGuard;
 pub(super) struct CommandTurns(Mutex<HashMap<String, Weak<tokio::sync::Mutex<()>>>>);
 
 impl CommandTurns {
-    /// Waits for the earlier commands. Their order is that of the first polls.
+    /// Waits for the earlier commands to this device. Commands get the lock in the order in which their futures are
+    /// first polled.
     pub(super) fn take(&self, device: &str) -> impl Future<Output = OwnedMutexGuard<()>> + use<> {
         let mut locks = self.0.lock();
         if locks.len() == locks.capacity() {
             locks.retain(|_, lock| lock.strong_count() > 0);
-            // So that the next sweep comes only after as many new devices.
+            // Doubling the room keeps these sweeps rare.
             let kept = locks.len();
             locks.reserve(kept);
         }
         let known = locks.entry_ref(device).or_default();
         let lock = known.upgrade().unwrap_or_default();
         *known = Arc::downgrade(&lock);
-        // Without a budget, the first poll would not take its place in the queue.
+        // If the task had used up its Tokio budget, the first poll would yield without joining the lock's queue.
         tokio::task::unconstrained(lock.lock_owned())
     }
 }

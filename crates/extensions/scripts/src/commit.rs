@@ -1,4 +1,5 @@
-//! Writes the changes of a script's calls in batches, and answers the calls afterwards. Each script has one such task for each thread.
+//! Writes the state changes of a script's calls in batches, and answers the calls afterwards. Each script has one such
+//! task for each of the two threads. `tickwire_logic::commit` explains the protocol.
 
 use std::{
     collections::{BTreeSet, VecDeque},
@@ -13,46 +14,46 @@ use tickwire_runtime::telemetry;
 use tokio::sync::mpsc;
 
 use super::{
-    Logic,
-    host::NodeStates,
-    runner::{Attempt, Batch, Lane, Running, Script, VersionStates as _},
+    Scripts,
+    commit_host::NodeStates,
+    runner::{Attempt, Batch, RunningVersions, Script, ThreadKind, VersionStates as _},
     states::topic_of,
 };
 
 /// The most calls in a batch.
 const CALLS_MAX: usize = 1_024;
 
-/// A guard is tried at least so often.
+/// A call can have this many conflicts before it is refused, or has to let other calls go first.
 const CONFLICTS_MIN: u32 = 3;
 
 /// How much longer than `logic.wait` a guard can wait for its batch. That covers a failover.
 const FAILOVER: Duration = Duration::from_secs(8);
 
-/// How long a node takes turns after a conflict.
+/// After a conflict, the node takes turns with other nodes for this long, instead of writing optimistically.
 const CONTENTION: Duration = Duration::from_secs(1);
 
-/// The pause while the node cannot open a state.
+/// The pause before another attempt, when the node cannot open a state.
 const RETRY: Duration = Duration::from_millis(100);
 
 pub(super) struct Committer {
-    logic: Arc<Logic>,
-    lane: Lane,
+    scripts: Arc<Scripts>,
+    thread: ThreadKind,
     ticket_key: String,
-    /// Oldest first. These count as waiting calls of the script, which have a limit.
+    /// The calls for later batches, oldest first. The script's limit of waiting calls includes them.
     waiting: VecDeque<Attempt>,
     /// The calls of the current batch.
     added: Vec<Attempt>,
-    /// It is halved after a failure, until the call that causes it is alone.
+    /// The size of the next batch. It is halved after a failure, until the call that causes the failure is alone.
     calls_max: usize,
     /// The time and the topic of the last conflict.
     conflict: Option<(Instant, String)>,
 }
 
 impl Committer {
-    pub(super) fn new(logic: &Arc<Logic>, script: &str, lane: Lane) -> Self {
+    pub(super) fn new(scripts: &Arc<Scripts>, script: &str, thread: ThreadKind) -> Self {
         Self {
-            logic: Arc::clone(logic),
-            lane,
+            scripts: Arc::clone(scripts),
+            thread,
             ticket_key: format!("{script}/{:x}", fastrand::u64(..)),
             waiting: VecDeque::new(),
             added: Vec::new(),
@@ -69,37 +70,42 @@ impl Committer {
             }
             self.waiting.extend(std::iter::from_fn(|| attempts.try_recv().ok()));
             let Some(script) = self.waiting.front().map(|attempt| Arc::clone(&attempt.job.script)) else { return };
-            self.logic.tickets_in_use.lock().insert(self.ticket_key.clone());
+            self.scripts.tickets_in_use.lock().insert(self.ticket_key.clone());
             let result = Box::pin(self.commit_batch(&script)).await;
-            self.logic.tickets_in_use.lock().remove(&self.ticket_key);
+            self.scripts.tickets_in_use.lock().remove(&self.ticket_key);
             self.conclude(result).await;
         }
     }
 
     async fn commit_batch(&mut self, script: &Arc<Script>) -> Result<(), CommitError> {
-        let logic = Arc::clone(&self.logic);
-        let mut host = NodeStates::new(&logic);
+        let scripts = Arc::clone(&self.scripts);
+        let mut host = NodeStates::new(&scripts);
         let running = script.running();
         let states = self.states(&running);
         let mut topics: Vec<_> = states.iter().map(|state| topic_of(state).as_str().to_owned()).collect();
         topics.extend(script.has_receipts.load(Relaxed).then(|| script.receipts.clone()));
+
         let mut copies = Vec::new();
         for topic in &topics {
             copies.push(host.open(topic).await?);
         }
+
         let mut turn = None;
         if !states.is_empty() {
             host.open(TURNS_STATE).await?;
-            let ticket = Ticket::new(&logic.local_tag(), topics.clone(), self.needs_turn(&running, &states));
+            let ticket = Ticket::new(&scripts.local_tag(), topics.clone(), self.needs_turn(&running, &states));
             if ticket.is_needed(&host) {
                 turn = Some(Turn::take(&mut host, &self.ticket_key, &ticket).await?);
                 join_all(copies.iter().map(|copy| copy.sync()).collect::<Vec<_>>()).await;
             }
         }
+
         let began_at = Instant::now();
         let positions = topics.into_iter().zip(copies.iter().map(|copy| copy.position())).collect();
         let steps = self.fill(script, running, Draft::new(Arc::new(host.copies.clone()), positions)).await;
-        // Without a change, no condition checks that the calls have read the state at one moment.
+
+        // Normally the conditions of the write prove that the reads were consistent. Without a write, the copies must
+        // not have changed while the calls ran.
         if turn.is_none()
             && steps.is_empty()
             && let Some(state) = states.first()
@@ -111,14 +117,15 @@ impl Committer {
     }
 
     /// The states that the next batch can use.
-    fn states(&self, running: &Running) -> BTreeSet<String> {
+    fn states(&self, running: &RunningVersions) -> BTreeSet<String> {
         let versions = self.waiting.iter().take(self.calls_max).filter_map(|attempt| attempt.version.as_ref());
         let states: BTreeSet<_> = versions.flat_map(|it| &it.manifest().states).chain(running.states()).collect();
         states.into_iter().cloned().collect()
     }
 
-    /// A call that changes one state needs a turn too if another call can change that state together with a second one.
-    fn needs_turn(&self, running: &Running, states: &BTreeSet<String>) -> bool {
+    /// Whether the next batch must take a turn. Even a batch for a single state needs one if some script can change
+    /// that state together with another.
+    fn needs_turn(&self, running: &RunningVersions, states: &BTreeSet<String>) -> bool {
         let couples_states = |script: &Arc<Script>| {
             script.running().versions().any(|version| {
                 let listed = &version.manifest().states;
@@ -130,33 +137,35 @@ impl Committer {
             || next().any(|attempt| !attempt.effects.changes.is_empty());
         self.is_contended()
             || (is_writing && (states.len() > 1 || next().any(|attempt| attempt.receipt().is_some())))
-            || (is_writing && self.logic.scripts.all().values().any(couples_states))
+            || (is_writing && self.scripts.runner.all().values().any(couples_states))
     }
 
     fn is_contended(&self) -> bool {
         self.conflict.as_ref().is_some_and(|(at, _)| at.elapsed() < CONTENTION)
     }
 
-    /// Has the thread of the script add calls to a draft.
-    async fn fill(&mut self, script: &Arc<Script>, running: Arc<Running>, draft: Draft) -> Vec<Step> {
+    /// Lets the script's thread add waiting calls to a draft, and returns the changes to write.
+    async fn fill(&mut self, script: &Arc<Script>, running: Arc<RunningVersions>, draft: Draft) -> Vec<Step> {
         self.refuse_late_guards().await;
         let waiting = std::mem::take(&mut self.waiting);
         let batch = Batch { draft, running, waiting, added: Vec::new(), calls_max: self.calls_max };
-        let Some(batch) = self.logic.scripts.fill(script, self.lane, batch).await else { return Vec::new() };
+        let Some(batch) = self.scripts.runner.fill(script, self.thread, batch).await else { return Vec::new() };
         self.waiting = batch.waiting;
         self.added = batch.added;
+
         let mut steps = batch.draft.into_steps();
-        // No client sees an undo of receipts, so they come first. The state that is most likely to refuse comes next.
+        // A refused step undoes the earlier ones. So receipts come first, because no client sees them, followed by the
+        // state that is most likely to refuse.
         let contended = self.conflict.as_ref().map(|(_, topic)| topic);
         steps.sort_by_key(|step| (step.topic != script.receipts, Some(&step.topic) != contended));
         steps
     }
 
     async fn refuse_late_guards(&mut self) {
-        if self.lane == Lane::Hooks {
+        if self.thread == ThreadKind::Hooks {
             return;
         }
-        let wait = self.logic.scripts.config.wait;
+        let wait = self.scripts.runner.config.wait;
         for mut attempt in std::mem::take(&mut self.waiting) {
             let (patience, code, cause) = match attempt.job.conflicts > CONFLICTS_MIN {
                 true => (wait, "conflict", "the records that the call reads change again and again"),
@@ -164,7 +173,7 @@ impl Committer {
             };
             if attempt.job.call.hook().is_guard() && attempt.job.queued_at.elapsed() > patience {
                 drop_effects(&mut attempt, GuardRefusal::Busy, "state", code, cause);
-                self.logic.scripts.finish_attempt(attempt).await;
+                self.scripts.runner.finish_attempt(attempt).await;
             } else {
                 self.waiting.push_back(attempt);
             }
@@ -206,11 +215,12 @@ impl Committer {
                 drop_effects(attempt, GuardRefusal::Unknown, "state", "outcome_unknown", cause);
             }),
         }
+
         for mut attempt in added {
             if attempt.job.is_duplicate {
                 attempt.cancel(Ok(Answer::Nothing));
             }
-            self.logic.scripts.finish_attempt(attempt).await;
+            self.scripts.runner.finish_attempt(attempt).await;
         }
     }
 
@@ -229,7 +239,8 @@ impl Committer {
         self.waiting = others.into_iter().chain([attempt]).chain(behind).collect();
     }
 
-    /// Fails a call whose change is refused. Returns it, unless its receipt must still be written.
+    /// Fails a call whose change was refused. Returns the call, or queues it again if its receipt must still be
+    /// written.
     fn fail(&mut self, mut attempt: Attempt, topic: &str, code: &str, cause: &str) -> Option<Attempt> {
         let had_changes = !attempt.effects.changes.is_empty();
         drop_effects(&mut attempt, GuardRefusal::Failed, topic, code, cause);
@@ -244,10 +255,10 @@ impl Committer {
     }
 }
 
-/// After a panic, the ticket must not block the other nodes.
+/// Releases the ticket after a panic, because it would block the other nodes.
 impl Drop for Committer {
     fn drop(&mut self) {
-        self.logic.tickets_in_use.lock().remove(&self.ticket_key);
+        self.scripts.tickets_in_use.lock().remove(&self.ticket_key);
     }
 }
 
@@ -260,6 +271,7 @@ async fn write(host: &mut NodeStates<'_>, turn: Option<Turn>, steps: Vec<Step>) 
             [step, ..] => Err(CommitError::Conflict(step.topic.clone())),
         };
     };
+
     let checked = steps.iter().try_for_each(|step| host.check(step));
     if checked.is_ok() {
         return turn.commit(host, steps).await;

@@ -1,8 +1,10 @@
-//! The scripts that edge nodes get: those whose running versions all have `edge = true`.
+//! Selects the scripts that edge nodes get, which are those whose running versions all have `edge = true`. It also has
+//! the health checks of scripts on an edge node.
 
 use std::{collections::BTreeSet, sync::Arc};
 
 use hashbrown::HashSet;
+use tickwire_access::authorizer::Authorizer as _;
 use tickwire_broker::fingerprint;
 use tickwire_logic::{Hook, NO_ENGINES, Versions};
 use tickwire_pubsub::{Epoch, Stamp};
@@ -11,31 +13,33 @@ use tickwire_state::{Records, Update};
 use tokio::sync::watch;
 
 use super::{
-    Logic,
+    Scripts,
     catalog::{file_key, script_key},
-    runner::{Running, Version},
+    runner::{RunningVersions, Version},
     states::topic_of,
 };
 
-fn is_for_edge(running: &Running) -> bool {
-    running.versions().count() == running.shares.len() && running.versions().all(|it| it.manifest().is_for_edge)
+fn is_for_edge(running: &RunningVersions) -> bool {
+    running.versions().count() == running.percentages.len() && running.versions().all(|it| it.manifest().is_for_edge)
 }
 
-impl Logic {
-    /// Changes whenever the node has loaded what the catalog says.
-    pub fn rounds(&self) -> watch::Receiver<u64> {
-        self.rounds.subscribe()
+impl Scripts {
+    /// Counts how often this node has brought its scripts in line with the catalog. It is 0 until the first time.
+    pub fn loads(&self) -> watch::Receiver<u64> {
+        self.loads.subscribe()
     }
 
-    /// Without the script of `auth.logic`, an edge node refuses every token, so it is not ready. Any other guard closes only its own topics.
+    /// Without the script of `auth.logic`, an edge node refuses every token, so it is not ready. Any other missing
+    /// guard only closes its own topics, so its check is optional.
     pub(super) fn checks_at_edge(&self) -> Vec<Check> {
-        let settings = self.devices.core.settings.load();
+        let settings = self.core.settings.load();
         if !settings.is_edge() {
             return Vec::new();
         }
         let rights = settings.rights_script.as_deref().map(|name| {
             Check::new(format!("script {name}"), self.problem_of(name, |version| version.manifest().has(Hook::Rights)))
         });
+
         let guards: BTreeSet<_> = settings.channels.iter().filter_map(|entry| entry.guard.as_deref()).collect();
         let check =
             |name: &str| Check::optional(format!("guard {name}"), self.problem_of(name, Version::guards_topics));
@@ -44,11 +48,11 @@ impl Logic {
 
     /// Why a guard refuses clients with `logic_unavailable`.
     fn problem_of(&self, name: &str, has_hook: fn(&Version) -> bool) -> Option<String> {
-        let Some(script) = self.scripts.find(name) else {
+        let Some(script) = self.runner.find(name) else {
             return Some("is not loaded; push it to the core cluster with edge = true".to_owned());
         };
         let running = script.running();
-        if running.current.is_none() || running.versions().count() < running.shares.len() {
+        if running.current.is_none() || running.versions().count() < running.percentages.len() {
             let cause =
                 script.all_stats().into_iter().filter(|it| running.lacks(&it.id)).find_map(|it| it.last_error());
             return Some(
@@ -59,40 +63,49 @@ impl Logic {
         lacks_hook.then(|| "lacks the hook that admits clients".to_owned())
     }
 
+    /// Whether a running script uses this state.
+    pub fn trusts(&self, topic: &str) -> bool {
+        self.runner.trusts(topic)
+    }
+
     /// Whether a script that edge nodes run uses a state.
     pub fn is_used_at_edge(&self, topic: &str) -> bool {
-        let uses = |running: Arc<Running>| {
+        let uses = |running: Arc<RunningVersions>| {
             let mut states = running.versions().flat_map(|version| &version.manifest().states);
             is_for_edge(&running) && states.any(|state| topic_of(state).as_str() == topic)
         };
-        self.scripts.all().values().map(|script| script.running()).any(uses)
+        self.runner.all().values().map(|script| script.running()).any(uses)
     }
 
-    /// Removes the other scripts from the whole catalog. The epoch of the result is a fingerprint of its content. `None` if the node does not run
-    /// this catalog yet.
+    /// Reduces a snapshot of the catalog to the scripts for edge nodes. The epoch of the result is a fingerprint of its
+    /// content. `None` if this node has not loaded the scripts of this snapshot yet.
     pub fn catalog_for_edge(&self, mut catalog: Update<Records>) -> Option<Update<Records>> {
-        // Such a build cannot tell which scripts are for the edge, and an empty catalog would remove them there.
+        // A build without engines cannot tell which scripts are for edge nodes, and an empty catalog would remove them
+        // there.
         if NO_ENGINES.is_some() {
             return None;
         }
+
         let mut keys = HashSet::new();
         let mut revisions = Vec::new();
         for (key, record) in catalog.part.records.iter().filter(|(_, record)| record.is_live()) {
             let Some(name) = key.strip_prefix(&script_key("")) else { continue };
             let versions: Versions = serde_json::from_slice(&bytes::Bytes::from(record.to_json())).ok()?;
-            let running = self.scripts.find(name)?.running();
+            let running = self.runner.find(name)?.running();
             if running.revision != versions.revision {
                 return None;
             }
             if is_for_edge(&running) {
-                keys.extend(running.shares.iter().map(|(id, _)| file_key(name, id)).chain([script_key(name)]));
+                keys.extend(running.percentages.iter().map(|(id, _)| file_key(name, id)).chain([script_key(name)]));
                 revisions.extend(name.bytes().chain(running.revision.to_le_bytes()));
             }
         }
+
         catalog.part.records.retain(|(key, record)| record.is_live() && keys.contains(&**key));
         if catalog.part.records.len() != keys.len() {
             return None;
         }
+
         let epoch = Epoch { clock: fingerprint(&[&revisions]), ..Epoch::default() };
         Some(Update { last: Stamp { epoch, seq: catalog.last.seq.max(1) }, past: Some(Vec::new()), ..catalog })
     }

@@ -11,40 +11,42 @@ use tickwire_node::{
 };
 use tickwire_pubsub::requests::Handlers;
 
-use super::{GuardedKind, Logic, admin};
+use super::{GuardedKind, Scripts, admin};
 
-/// A node with guards waits this long for its scripts before it is ready, because it refuses their clients until then.
+/// A node with guards waits this long for its scripts before it reports itself ready, because a missing guard refuses
+/// clients.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
-pub(super) struct Scripting(pub(super) Arc<Logic>);
+pub(super) struct ScriptsExtension(pub(super) Arc<Scripts>);
 
-pub fn register(logic: Arc<Logic>, registry: &mut Registry) {
-    registry.admin.push(admin::routes(Arc::clone(&logic)));
-    registry.extensions.push(Arc::new(Scripting(logic)));
+/// Adds the admin routes of scripts to a node, and their tasks, guards, metrics and view.
+pub fn register(scripts: Arc<Scripts>, registry: &mut Registry) {
+    registry.admin.push(admin::routes(Arc::clone(&scripts)));
+    registry.extensions.push(Arc::new(ScriptsExtension(scripts)));
 }
 
-impl Extension for Scripting {
+impl Extension for ScriptsExtension {
     fn enter<'a>(&'a self, phase: Phase<'a>, node: &'a Arc<Node>) -> BoxFuture<'a, ()> {
         Box::pin(async move {
-            let logic = &self.0;
+            let scripts = &self.0;
             match phase {
                 Phase::Running => {
-                    node.supervise("logic", logic, Logic::run);
+                    node.supervise("logic", scripts, Scripts::run);
                     let settings = node.settings.load();
                     let has_guards =
                         settings.rights_script.is_some() || settings.channels.iter().any(|entry| entry.guard.is_some());
-                    if has_guards && tokio::time::timeout(LOAD_TIMEOUT, logic.loaded()).await.is_err() {
+                    if has_guards && tokio::time::timeout(LOAD_TIMEOUT, scripts.loaded()).await.is_err() {
                         tracing::warn!(
                             "node starts without its scripts; their guards refuse clients until it has them"
                         );
                     }
                 }
                 // Timers and computed symbols move to other nodes.
-                Phase::Draining => logic.draining.cancel(),
+                Phase::Draining => scripts.draining.cancel(),
                 Phase::EndingPrograms(deadline) => {
                     let timeout = deadline.left_for_handovers().saturating_sub(deadline.reserve());
-                    node.lifecycle.departure.step("scripts", logic.finish_calls(timeout)).await;
+                    node.lifecycle.departure.step("scripts", scripts.finish_calls(timeout)).await;
                 }
                 _ => {}
             }
@@ -52,12 +54,12 @@ impl Extension for Scripting {
     }
 
     fn serve_peers(&self, handlers: &mut Handlers) {
-        let logic = Arc::clone(&self.0);
-        handlers.serve(move |_, request| Arc::clone(&logic).answer(request));
+        let scripts = Arc::clone(&self.0);
+        handlers.serve(move |_, request| Arc::clone(&scripts).answer(request));
     }
 
     fn guard(&self, entry: &ChannelSetting, channel: Arc<dyn Kind>) -> Arc<dyn Kind> {
         let Some(script) = &entry.guard else { return channel };
-        Arc::new(GuardedKind::new(channel, &self.0.scripts, script, entry))
+        Arc::new(GuardedKind::new(channel, &self.0.runner, script, entry))
     }
 }

@@ -1,4 +1,4 @@
-//! Lets this node run the versions that the catalog names.
+//! Follows the catalog, and compiles, starts and stops the versions that it names.
 
 use std::{
     collections::BTreeMap,
@@ -17,38 +17,38 @@ use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::{
-    Logic, LogicError,
+    ScriptError, Scripts,
     apply::ANSWERS_MAX,
-    catalog::{Catalog, unpack},
-    checks::{check_states, sites_without_states},
+    catalog::{Catalog, decompress},
+    checks::{check_states, edge_locations_without_states},
     commit::Committer,
-    runner::{Lane, Recording, Running, Script, Stats, Version},
+    runner::{Recording, RunningVersions, Script, Stats, ThreadKind, Version},
     states::{ListedStates, StateCopy, topic_of},
 };
 
 /// How long a version waits for its states. The node tries it again afterwards.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The pause before a version is loaded again that has failed for a passing reason.
+/// The pause before a version is loaded again after a temporary failure.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// The number of checked versions that wait to be used.
+/// How many versions stay compiled between their check and their appearance in the catalog.
 const CHECKED_MAX: usize = 4;
 
 /// A script of this node, with its tasks.
 struct Loaded {
     script: Arc<Script>,
-    /// Whether it runs all that its revision names, or never can.
+    /// Whether nothing is left to retry: each version that the catalog names either runs, or has failed permanently.
     is_settled: bool,
-    /// Ends the candidacy for its timer and its computed symbols.
+    /// Dropping it withdraws this node from the election that decides where the timer and the formulas run.
     singleton: Option<DropGuard>,
-    /// Set once a version has had `leave` or `timer`.
+    /// The script's internal state. It is opened once a version has the hook `leave` or `timer`.
     receipts: Option<Arc<StateCopy>>,
-    /// Ends the recording of its members.
+    /// Dropping it stops maintaining the member list.
     members: Option<DropGuard>,
 }
 
-impl Logic {
+impl Scripts {
     pub(super) async fn follow_catalog(self: &Arc<Self>) {
         while self.catalog.get().is_none() {
             match Catalog::open(&self.states).await {
@@ -56,25 +56,28 @@ impl Logic {
                 None => tokio::time::sleep(RETRY).await,
             }
         }
+
         let Some(catalog) = self.catalog.get() else { return };
         let mut changes = catalog.changes();
-        let mut reloads = self.devices.core.settings.reloads();
+        let mut reloads = self.core.settings.reloads();
         let mut loaded: BTreeMap<String, Loaded> = BTreeMap::new();
         loop {
             let wanted = catalog.scripts();
             for (name, gone) in loaded.extract_if(.., |name, _| !wanted.contains_key(name)) {
-                self.scripts.remove(&gone.script);
+                self.runner.remove(&gone.script);
                 self.forget_timer(&gone.script, gone.receipts.as_deref());
                 tracing::info!(script = name, "a script was removed");
             }
+
             for name in wanted.keys() {
                 loaded.entry(name.clone()).or_insert_with(|| self.add_script(name));
             }
             join_all(loaded.values_mut().zip(wanted.values()).map(|(it, versions)| self.update(catalog, it, versions)))
                 .await;
-            self.tap.set_wanted(loaded.values().any(|it| it.script.running().has(Hook::Quote)));
-            self.scripts.release_early_messages();
-            self.rounds.send_modify(|rounds| *rounds += 1);
+            self.runner.tap.set_wanted(loaded.values().any(|it| it.script.running().has(Hook::Quote)));
+            self.runner.release_early_messages();
+            self.loads.send_modify(|loads| *loads += 1);
+
             tokio::select! {
                 _ = changes.changed() => {}
                 Ok(()) = reloads.changed() => loaded.values_mut().for_each(|it| it.is_settled = false),
@@ -87,13 +90,13 @@ impl Logic {
         let (effects, answers) = mpsc::channel(ANSWERS_MAX);
         // It ends when the script and its last call are dropped.
         self.spawn("script effects", Arc::clone(self).apply_effects(answers));
-        let commits = [Lane::Guards, Lane::Hooks].map(|lane| {
+        let commits = [ThreadKind::Guards, ThreadKind::Hooks].map(|thread| {
             let (commits, attempts) = mpsc::channel(ANSWERS_MAX);
-            self.spawn("script changes", Committer::new(self, name, lane).run(attempts));
+            self.spawn("script changes", Committer::new(self, name, thread).run(attempts));
             commits
         });
         Loaded {
-            script: Arc::new(Script::new(name, self.scripts.config.wait, effects, commits)),
+            script: Arc::new(Script::new(name, self.runner.config.wait, effects, commits)),
             is_settled: false,
             singleton: None,
             receipts: None,
@@ -107,16 +110,19 @@ impl Logic {
         if loaded.is_settled && before.revision == versions.revision {
             return;
         }
+
         loaded.is_settled = true;
         let mut ready = HashMap::new();
-        for (id, share) in versions.running() {
+        for (id, percentage) in versions.running() {
             match self.load(catalog, &script, id).await {
                 Ok(version) => {
-                    version.stats.watch(versions.revision, versions.watched_until(id), &self.withdrawals);
-                    if before.share_of(id) != Some(share) || !before.versions().any(|it| Arc::ptr_eq(it, &version)) {
+                    version.stats.watch(versions.revision, versions.watched_until(id), &self.rollbacks);
+                    if before.percentage_of(id) != Some(percentage)
+                        || !before.versions().any(|it| Arc::ptr_eq(it, &version))
+                    {
                         tracing::info!(
                             script = version.stats.label,
-                            share = share.percent(),
+                            share = percentage.percent(),
                             "a version of a script runs"
                         );
                     }
@@ -130,25 +136,28 @@ impl Logic {
                 }
             }
         }
-        let running = Running {
+
+        let running = RunningVersions {
             revision: versions.revision,
             current: versions.current.as_ref().and_then(|id| ready.remove(id)),
-            trial: versions.trial.as_ref().map(|(id, share)| (ready.remove(id), *share)),
-            shares: versions.running().map(|(id, share)| (id.clone(), share)).collect(),
+            canary: versions.canary.as_ref().map(|(id, percentage)| (ready.remove(id), *percentage)),
+            percentages: versions.running().map(|(id, percentage)| (id.clone(), percentage)).collect(),
         };
         self.keep_receipts(loaded, &running).await;
         if before.has(Hook::Timer) && !running.has(Hook::Timer) {
             self.forget_timer(&script, loaded.receipts.as_deref());
         }
+
         let is_singleton = running.has(Hook::Timer) || running.has(Hook::Derive);
-        // Before the revision is announced, so that no later quote is missed.
+        // Enable the tap before the revision is announced, so that the hook misses no quote after that.
         if running.has(Hook::Quote) {
-            self.tap.set_wanted(true);
+            self.runner.tap.set_wanted(true);
         }
-        if let Err(error) = self.scripts.update(&script, running) {
+        if let Err(error) = self.runner.update(&script, running) {
             loaded.is_settled = false;
             return tracing::error!(%error, "the threads for scripts cannot be started");
         }
+
         loaded.singleton.take_if(|_| !is_singleton);
         if is_singleton && loaded.singleton.is_none() {
             let ending: CancellationToken = self.draining.child_token();
@@ -158,7 +167,7 @@ impl Logic {
     }
 
     /// Opens the receipts before the first call that needs them.
-    async fn keep_receipts(self: &Arc<Self>, loaded: &mut Loaded, running: &Running) {
+    async fn keep_receipts(self: &Arc<Self>, loaded: &mut Loaded, running: &RunningVersions) {
         if self.states.are_read_only() || !(running.has(Hook::Leave) || running.has(Hook::Timer)) {
             return;
         }
@@ -185,8 +194,8 @@ impl Logic {
         Some(receipts)
     }
 
-    /// A version from the catalog. One that runs or was just checked is not compiled again.
-    async fn load(&self, catalog: &Catalog, script: &Script, id: &VersionId) -> Result<Arc<Version>, LogicError> {
+    /// Loads a version from the catalog. One that is running or was just checked is not compiled again.
+    async fn load(&self, catalog: &Catalog, script: &Script, id: &VersionId) -> Result<Arc<Version>, ScriptError> {
         let label = format!("{}@{id}", script.name);
         let is_same = |version: &&Arc<Version>| version.stats.label == label;
         let running = script.running().versions().find(is_same).map(Arc::clone);
@@ -198,34 +207,39 @@ impl Logic {
             Some(version) => version,
             None => {
                 let missing =
-                    || LogicError::new("invalid_script", format!("the file of {label} is lost; push it again"));
-                let file = catalog.file(&script.name, id).and_then(|record| unpack(&record)).ok_or_else(missing)?;
+                    || ScriptError::new("invalid_script", format!("the file of {label} is lost; push it again"));
+                let file = catalog.file(&script.name, id).and_then(|record| decompress(&record)).ok_or_else(missing)?;
                 self.prepare(&script.name, file.into()).await?
             }
         };
-        if let Err(error) = check_states(&self.devices.settings(), &version.compiled) {
+
+        if let Err(error) = check_states(&self.core.settings.load(), &version.compiled) {
             tracing::error!(script = label, code = error.code, %error, "a state of a script is closed to clients, against the settings");
         }
-        for cause in sites_without_states(&self.devices.settings(), version.manifest()) {
+        for cause in edge_locations_without_states(&self.core.settings.load(), version.manifest()) {
             tracing::warn!(script = label, cause, "edge locations may not read a state of a script");
         }
+
         script.stats_of(id, Some(&version.stats));
         Ok(version)
     }
 
     /// Compiles a file, and opens its states.
-    pub(super) async fn prepare(&self, name: &str, file: Bytes) -> Result<Arc<Version>, LogicError> {
+    pub(super) async fn prepare(&self, name: &str, file: Bytes) -> Result<Arc<Version>, ScriptError> {
         if let Some(reason) = NO_ENGINES {
-            return Err(LogicError::new("logic_unsupported", reason));
+            return Err(ScriptError::new("logic_unsupported", reason));
         }
+
         let id = VersionId::of(&file);
         let known =
-            self.scripts.find(name).and_then(|script| script.all_stats().into_iter().find(|stats| stats.id == id));
+            self.runner.find(name).and_then(|script| script.all_stats().into_iter().find(|stats| stats.id == id));
         let stats = known.unwrap_or_else(|| Arc::new(Stats::new(name, id)));
         let compiled = self.compile(stats.label.clone(), file).await?;
+
         let open = async |state: &String| {
             let copy = tokio::time::timeout(OPEN_TIMEOUT, self.states.open(&topic_of(state))).await.ok().flatten();
-            let unread = || LogicError::new("logic_unavailable", format!("state:{state} cannot be read at the moment"));
+            let unread =
+                || ScriptError::new("logic_unavailable", format!("state:{state} cannot be read at the moment"));
             Ok((topic_of(state).as_str().to_owned(), copy.ok_or_else(unread)?))
         };
         let mut states = HashMap::new();
@@ -235,7 +249,7 @@ impl Logic {
         Ok(Arc::new(Version { compiled, states: Arc::new(ListedStates(states)), stats }))
     }
 
-    /// Keeps a version for the moment at which the catalog names it.
+    /// Keeps a checked version until the catalog names it, to avoid compiling it twice.
     pub(super) fn keep_checked(&self, version: Arc<Version>) {
         let mut checked = self.checked.lock();
         checked.retain(|other| other.stats.label != version.stats.label);
@@ -244,20 +258,21 @@ impl Logic {
     }
 
     /// Each file gets a thread, because the compiler has no time limit and needs a large stack.
-    pub(super) async fn compile(&self, label: String, file: Bytes) -> Result<Compiled, LogicError> {
+    pub(super) async fn compile(&self, label: String, file: Bytes) -> Result<Compiled, ScriptError> {
         let (sender, compiled) = oneshot::channel();
-        let limits = self.scripts.config.limits;
+        let limits = self.runner.config.limits;
         let compile = move || {
             lower_priority();
             drop(sender.send(Compiled::new(&label, &file, limits, parse_duration)));
         };
+
         let thread = std::thread::Builder::new().name("logic-compiler".to_owned()).stack_size(STACK_BYTES);
         thread
             .spawn(compile)
-            .map_err(|error| LogicError::new("logic_unavailable", format!("no thread for the compiler: {error}")))?;
+            .map_err(|error| ScriptError::new("logic_unavailable", format!("no thread for the compiler: {error}")))?;
         let compiled = compiled
             .await
-            .map_err(|_| LogicError::new("invalid_script", "the compiler has crashed; see the log of the node"))?;
-        compiled.map_err(|failure| LogicError::new("invalid_script", failure.message))
+            .map_err(|_| ScriptError::new("invalid_script", "the compiler has crashed; see the log of the node"))?;
+        compiled.map_err(|failure| ScriptError::new("invalid_script", failure.message))
     }
 }

@@ -1,28 +1,30 @@
-//! Compares the recorded members of a script with the nodes and their clients, and calls `leave` for the members that are gone.
+//! Maintains the member list of a script, and calls `leave` for listed clients whose node or connection is gone.
 
 use std::{sync::Arc, time::Duration};
 
 use futures_util::{FutureExt as _, future::join_all};
 use hashbrown::HashSet;
-use tickwire_access::singletons::SCRIPT_PREFIX;
 use tickwire_logic::Receipt;
 use tickwire_state::Key;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::{
-    Logic,
-    host::INTERNAL_BYTES_MAX,
+    Scripts,
+    commit_host::INTERNAL_BYTES_MAX,
     runner::{Caller, Job, Member, Recording, Script},
+    singleton::SINGLETON_PREFIX,
     states::StateCopy,
 };
 
-/// The time between two comparisons. One that has found no difference is repeated only after a change.
+/// How often the list is compared with the live nodes and clients. The comparison is skipped while they match and
+/// nothing has changed.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// The calls of `leave` that wait at the same time. Guards of connected clients run after these calls.
+/// The most calls of `leave` that are queued at once, because the guards of connected clients have to wait behind them.
 const LEAVES_MAX: usize = 256;
 
-/// Beyond this size, new members get no record. The rest is for the joins until the next comparison.
+/// Beyond this size, new members are left off the list. The remaining room is for clients that join before the next
+/// check.
 const BYTES_MAX: usize = INTERNAL_BYTES_MAX / 8 * 7;
 
 /// The node in the key of a member. `None` for the record of the timer.
@@ -30,12 +32,12 @@ fn node_of(key: &str) -> Option<&str> {
     key.split_once('/').map(|(node, _)| node)
 }
 
-impl Logic {
+impl Scripts {
     /// Records the members of a script until the result is dropped.
     pub(super) fn record_members(self: &Arc<Self>, script: &Arc<Script>, receipts: &Arc<StateCopy>) -> DropGuard {
         self.update_recording(script, receipts);
         let ending = self.draining.child_token();
-        let list = MemberList { logic: Arc::clone(self), script: Arc::clone(script), receipts: Arc::clone(receipts) };
+        let list = MemberList { scripts: Arc::clone(self), script: Arc::clone(script), receipts: Arc::clone(receipts) };
         self.spawn("script members", list.run(ending.clone()));
         ending.drop_guard()
     }
@@ -49,31 +51,33 @@ impl Logic {
 
 #[derive(Clone)]
 struct MemberList {
-    logic: Arc<Logic>,
+    scripts: Arc<Scripts>,
     script: Arc<Script>,
     receipts: Arc<StateCopy>,
 }
 
 impl MemberList {
     async fn run(self, ending: CancellationToken) {
-        let election = self.logic.singletons.enter(&format!("{SCRIPT_PREFIX}{}/leave", self.script.name));
+        let election = self.scripts.core.singletons.enter(&format!("{SINGLETON_PREFIX}{}/leave", self.script.name));
         let start =
             |stop: CancellationToken| stop.run_until_cancelled_owned(self.clone().watch_nodes()).map(drop).boxed();
         tokio::join!(election.run(&ending, start), ending.run_until_cancelled(self.watch_own_members()));
     }
 
-    /// A node must be missing twice, because its records can arrive before the news that it has joined.
+    /// Calls `leave` for the members of lost nodes. A node must be missing in two checks, because its records can
+    /// arrive before the news that it has joined.
     async fn watch_nodes(self) {
         let mut missing_before = HashSet::new();
         let mut agreed = None;
         loop {
-            let inputs = (self.receipts.stamp(), self.logic.living_tags());
+            let inputs = (self.receipts.stamp(), self.scripts.living_tags());
             let (_, living) = &inputs;
             let missing = match agreed.as_ref() == Some(&inputs) {
                 true => Vec::new(),
                 false => self.receipts.keys_where(|key| node_of(key).is_some_and(|node| !living.contains(node))),
             };
             agreed = missing.is_empty().then_some(inputs);
+
             let lost: Vec<_> = missing.iter().filter(|key| missing_before.contains(*key)).cloned().collect();
             if !lost.is_empty() {
                 let script = &*self.script.name;
@@ -85,21 +89,24 @@ impl MemberList {
         }
     }
 
-    /// Repeats a `leave` that was dropped, and interrupts the members for which another node has called it.
+    /// Repeats each `leave` of this node that was dropped. Also makes clients join again if another node has called
+    /// `leave` for them, as happens after this node was frozen.
     async fn watch_own_members(&self) {
-        let Self { logic, script, receipts } = self;
-        let local = logic.local_tag();
+        let Self { scripts, script, receipts } = self;
+        let local = scripts.local_tag();
         let mut agreed = None;
         loop {
             tokio::time::sleep(INTERVAL).await;
-            logic.update_recording(script, receipts);
+            scripts.update_recording(script, receipts);
             let inputs = (receipts.stamp(), script.members.revision());
             if agreed == Some(inputs) {
                 continue;
             }
+
             let mut gone = receipts.keys_where(|key| node_of(key) == Some(&local));
             gone.retain(|key| !script.members.contains(key));
             self.leave(&gone).await;
+
             let mut expelled = script.members.joined();
             expelled.retain(|key| !receipts.contains(key));
             agreed = (gone.is_empty() && expelled.is_empty()).then_some(inputs);
@@ -114,7 +121,7 @@ impl MemberList {
         let ask = |key: &Key| {
             let call = Member::leave_of(&self.receipts.read(key).json?)?;
             let job = Job::new(&self.script, call, Caller::Nobody).with_receipt(Some(Receipt::Leave(Arc::clone(key))));
-            Some(self.logic.scripts.ask_job(job))
+            Some(self.scripts.runner.ask_job(job))
         };
         for keys in keys.chunks(LEAVES_MAX) {
             let calls: Vec<_> = keys.iter().filter_map(ask).collect();

@@ -1,4 +1,5 @@
-//! Copies of shared states that the threads of scripts can read. These threads must not hold the lock of a topic, which sockets need.
+//! Copies of shared states for scripts to read. Their threads have a low priority, so they must not hold the lock of a
+//! state's topic, which sockets need too.
 
 use std::{
     sync::{Arc, Weak},
@@ -8,7 +9,6 @@ use std::{
 use bytes::Bytes;
 use hashbrown::HashMap;
 use parking_lot::{Mutex, RwLock};
-use tickwire_access::topic_names::CALLS_PREFIX;
 use tickwire_config::StateConfig;
 use tickwire_logic::{Position, StateReader, TURNS_STATE};
 use tickwire_pubsub::{Stamp, Topic};
@@ -22,10 +22,14 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::runner::VersionStates;
 
-/// How long a change waits until the copy shows it. A later call that reads the old record gets a conflict.
+/// The beginning of the internal states that hold the tickets and the receipts of scripts.
+pub(crate) const INTERNAL_STATE_PREFIX: &str = "\u{1}\u{1}logic:";
+
+/// How long a write waits until the local copy shows it. After that, a call that still reads the old record gets a
+/// conflict.
 const CATCH_UP: Duration = Duration::from_secs(1);
 
-/// The pause before a change is repeated that its home has not answered.
+/// The pause before a change is sent again if the state's leader has not answered.
 const RETRY: Duration = Duration::from_millis(50);
 
 /// How long the receipts of a script stay when no node uses them.
@@ -75,16 +79,18 @@ impl StateCopies {
         self.open.lock().get(topic).and_then(Weak::upgrade)
     }
 
-    /// Waits until the node has a state. `None` if it has too many.
+    /// Opens a state, and waits until this node has its content. `None` if the node has too many states.
     pub(super) async fn open(&self, topic: &Topic) -> Option<Arc<StateCopy>> {
         if let Some(copy) = self.find(topic) {
             return Some(copy);
         }
+
         let guard = self.states.enter(topic)?;
         self.states.ready(guard.topic()).wait().await;
         let mut changes = guard.positions();
         let content = Arc::new(Followed { guard, records: RwLock::default(), position: watch::Sender::default() });
         content.catch_up().await;
+
         let ended = CancellationToken::new();
         let copy = Arc::new(StateCopy { content: Arc::clone(&content), _following: ended.clone().drop_guard() });
         self.states.spawn(async move {
@@ -92,8 +98,9 @@ impl StateCopies {
                 content.catch_up().await;
             }
         });
+
         let mut open = self.open.lock();
-        // Tasks that have opened it at the same time must see each other's changes.
+        // Tasks that opened the state concurrently must share one copy, so that they see each other's changes.
         if let Some(earlier) = open.get(topic).and_then(Weak::upgrade) {
             return Some(earlier);
         }
@@ -115,8 +122,10 @@ impl Followed {
             let is_complete = changed.is_none();
             (position, changed.unwrap_or_else(|| content.everything()), is_complete)
         });
+
         loop {
-            // A thread with a low priority may have been stopped while it reads. This thread has other tasks to run until then.
+            // A script's thread can be preempted while it holds the read lock. Blocking here would stall the other
+            // tasks of this thread.
             if let Some(mut records) = self.records.try_write() {
                 if is_complete {
                     *records = CopiedRecords {
@@ -163,7 +172,7 @@ impl StateCopy {
         self.content.records.read().by_key.contains_key(key)
     }
 
-    /// The size that counts for the limits.
+    /// The size of the state, as its limits count it.
     pub(super) fn bytes(&self) -> usize {
         self.content.guard.read(|state| state.log.content().bytes())
     }
@@ -174,7 +183,7 @@ impl StateCopy {
         Position { epoch: Some(epoch.tag().as_str().into()), seq }
     }
 
-    /// It is another one after each change of the copy.
+    /// The stream position of the copy, which advances with each change.
     pub(super) fn stamp(&self) -> Stamp {
         *self.content.position.borrow()
     }
@@ -184,7 +193,8 @@ impl StateCopy {
         self.content.position.subscribe()
     }
 
-    /// Applies a change in the form of `PATCH /v1/state`, and waits until the copy shows it. `false` after a conflict: then the copy shows its cause.
+    /// Applies a change in the form of `PATCH /v1/state`, and waits until the copy shows it. Returns `false` after a
+    /// conflict, once the copy shows the conflicting change.
     pub(super) async fn change(&self, json: &Bytes, rule: &StateConfig) -> Result<bool, ChangeProblem> {
         let (change, id) = read_change(json, rule, None)?;
         match self.submit(change, id).await {
@@ -194,13 +204,15 @@ impl StateCopy {
         }
     }
 
-    /// Like [`change`](Self::change), but repeats the change until the home answers. Returns its position, or `None` after a conflict.
+    /// Like [`change`](Self::change), but retries until the leader answers. Returns the position of the change, or
+    /// `None` after a conflict.
     pub(super) async fn write(&self, change: &Change, id: Option<ChangeId>) -> Result<Option<u64>, ChangeProblem> {
         let id = id.unwrap_or_else(|| ChangeId::of_node(fastrand::u128(..)));
+
         loop {
             match self.submit(change.clone(), Some(id)).await {
                 Ok(position) => return Ok(Some(position.seq)),
-                // An earlier attempt can have come with the copy of a former home.
+                // The conflict may be with our own earlier attempt, which a former leader had applied.
                 Err(error) if conflict_position(&error).is_some() => {
                     return Ok(self.content.guard.read(|state| state.log.position_of(id)));
                 }
@@ -210,11 +222,11 @@ impl StateCopy {
         }
     }
 
-    /// Waits until the copy has all that its home has now.
+    /// Waits until the copy has caught up with the state's leader.
     pub(super) async fn sync(&self) {
         let limits = Limits { record_bytes: 0, records: 0, bytes: 0 };
         let nothing = Change { operations: Vec::new(), conditions: Vec::new(), epoch: None, writer: None, limits };
-        // No home refuses an empty change.
+        // A leader never refuses an empty change.
         let _ = self.write(&nothing, None).await;
     }
 
@@ -271,9 +283,9 @@ impl StateReader for ListedStates {
     }
 }
 
-/// How long an unused state stays, if it has the receipts of a script.
+/// How long an unused state is kept if it holds the receipts of a script. `None` for other states.
 pub fn keep_of_receipts(topic: &str) -> Option<Duration> {
-    (topic.starts_with(CALLS_PREFIX) && topic != TURNS_STATE).then_some(RECEIPTS_KEEP)
+    (topic.starts_with(INTERNAL_STATE_PREFIX) && topic != TURNS_STATE).then_some(RECEIPTS_KEEP)
 }
 
 /// The topic of a state that a script names.

@@ -1,6 +1,7 @@
-//! Brings the updates of this node's symbols to the hook `quote`.
+//! Passes the updates of this node's symbols to the hook `quote`.
 //!
-//! The market calls the tap under the lock of a shard, so it only merges into one place for each symbol. A task passes these on.
+//! The market calls the tap while it holds the lock of a shard, so the tap only conflates the updates of each symbol. A
+//! task sends the results to the script thread.
 
 use std::{
     sync::atomic::{AtomicBool, Ordering::Relaxed},
@@ -13,13 +14,13 @@ use tickwire_logic::QuoteValue;
 use tickwire_market::{Decimal, Delays, Symbol, TapTrades, TapUpdate, TradeEffect, UpdateTap};
 use tokio::sync::{Notify, oneshot};
 
-use super::runner::{QuoteBatch, Scripts};
+use super::runner::{QuoteBatch, Runner};
 
 /// The shortest time between two batches. The first update after a pause leaves at once.
 const INTERVAL: Duration = Duration::from_millis(50);
 
 #[derive(Debug, Default)]
-pub struct ScriptTap {
+pub(crate) struct QuoteHookTap {
     /// Whether a script has the hook.
     is_wanted: AtomicBool,
     changes: Mutex<Changes>,
@@ -31,7 +32,8 @@ pub struct ScriptTap {
 struct Changes {
     quotes: HashMap<Symbol, QuoteValue>,
     gone: Vec<Symbol>,
-    /// The trades of a batch come before their one update, and wait here for it.
+    /// The market reports a batch of trades before the single update that it causes. Their price range waits here for
+    /// that update.
     traded: HashMap<Symbol, TradedRange>,
 }
 
@@ -53,8 +55,8 @@ impl Changes {
     }
 }
 
-impl ScriptTap {
-    pub fn new(delays: Delays) -> Self {
+impl QuoteHookTap {
+    pub(crate) fn new(delays: Delays) -> Self {
         Self { delays, ..Self::default() }
     }
 
@@ -62,7 +64,7 @@ impl ScriptTap {
         self.is_wanted.store(is_wanted, Relaxed);
     }
 
-    pub(super) async fn run(&self, scripts: &Scripts) {
+    pub(super) async fn run(&self, runner: &Runner) {
         let mut taken = HashMap::new();
         loop {
             self.changed.notified().await;
@@ -73,17 +75,18 @@ impl ScriptTap {
             };
             let quotes = taken.drain().map(|(_, quote)| quote).collect();
             let (sender, is_taken) = oneshot::channel();
-            scripts.offer_quotes(QuoteBatch { quotes, gone, delays: self.delays.clone(), _taken: sender });
+            runner.offer_quotes(QuoteBatch { quotes, gone, delays: self.delays.clone(), _taken: sender });
             let _ = tokio::join!(is_taken, tokio::time::sleep(INTERVAL));
         }
     }
 }
 
-impl UpdateTap for ScriptTap {
+impl UpdateTap for QuoteHookTap {
     fn offer(&self, updates: &[TapUpdate]) {
         if !self.is_wanted.load(Relaxed) {
             return;
         }
+
         let mut changes = self.changes.lock();
         let was_empty = changes.quotes.is_empty();
         for update in updates {
@@ -99,6 +102,7 @@ impl UpdateTap for ScriptTap {
         if !changes.traded.is_empty() {
             updates.iter().for_each(|update| changes.include_trades(update));
         }
+
         drop(changes);
         if was_empty {
             self.changed.notify_one();
@@ -111,7 +115,7 @@ impl UpdateTap for ScriptTap {
         }
         let mut newest_ts = trades.newest_ts;
         let new = trades.changes.iter().filter(|change| change.removed.is_none()).filter_map(|change| change.added);
-        // A late trade never was the last one.
+        // A trade that is older than an earlier one never became the last price.
         let prices = new.filter(|trade| trade.effect == TradeEffect::All).filter_map(move |trade| {
             newest_ts = newest_ts.max(Some(trade.ts));
             (newest_ts == Some(trade.ts)).then_some(trade.price)

@@ -1,4 +1,5 @@
-//! Calls the hook `timer` on the node of its singleton. The cluster records the last time, so the next node continues there.
+//! Calls the hook `timer` on the node that runs the script's singleton. The cluster records the time of the last call,
+//! so that the next node continues from there.
 
 use std::{ops::Range, sync::Arc, time::Duration};
 
@@ -9,20 +10,21 @@ use tickwire_pubsub::Topic;
 use tickwire_runtime::telemetry;
 
 use super::{
-    Logic,
-    host::NodeStates,
+    Scripts,
+    commit_host::NodeStates,
     runner::{Caller, Job, Script, Stats},
     states::StateCopy,
 };
 
-/// How often a waiting timer reads the clock and its record, and a timer without receipts writes the record.
+/// How often a waiting timer checks the clock and its record. A timer with a short interval also writes its record only
+/// this often.
 const CHECK_US: i64 = 1_000_000;
 
-/// The pause before a call is repeated that has got no receipt.
+/// The pause before a call is repeated if its receipt was not written.
 const RETRY: Duration = Duration::from_millis(100);
 
 struct RunningTimer<'a> {
-    logic: &'a Logic,
+    scripts: &'a Scripts,
     script: &'a Arc<Script>,
     stats: &'a Stats,
     timer: Timer,
@@ -41,32 +43,28 @@ async fn sleep_towards(at_us: i64) -> bool {
     left_us > 0
 }
 
-impl Logic {
-    /// Removes the last time of a timer that is switched off, so that a later version does not make up the times in between.
+impl Scripts {
+    /// Removes the record of a timer that no longer exists, so that a later version does not make up the calls in
+    /// between.
     pub(super) fn forget_timer(self: &Arc<Self>, script: &Script, receipts: Option<&StateCopy>) {
         let Some(record) = receipts.map(|it| it.read(TIMER_KEY)).filter(|it| it.json.is_some()) else { return };
         let json = json!({"drop": [TIMER_KEY], "if": {TIMER_KEY: record.seq}}).to_string();
         let topic = script.receipts.clone();
-        let logic = Arc::clone(self);
+        let scripts = Arc::clone(self);
         self.spawn("script timer", async move {
             // After a conflict, another node has removed it, or a timer runs again.
-            let _ = NodeStates::new(&logic).write(Write { topic: &topic, json: &json, id: None }).await;
+            let _ = NodeStates::new(&scripts).write(Write { topic: &topic, json: &json, id: None }).await;
         });
     }
 
-    /// `seen_elsewhere` is the last time at which the previous node is known to have had the timer.
-    pub(super) async fn run_timer(&self, script: &Arc<Script>, seen_elsewhere: Option<Moment>) {
+    /// Runs the timer of a script. Returns at once if its version has none.
+    pub(super) async fn run_timer(&self, script: &Arc<Script>) {
         let Some(version) = script.version_for(&Call::Timer.subject()) else { return };
         let Some(timer) = Timer::of(version.manifest()) else { return };
-        let running = RunningTimer { logic: self, script, stats: &version.stats, timer };
+        let running = RunningTimer { scripts: self, script, stats: &version.stats, timer };
         let began_us = now_us();
         let receipts = Topic::new(&script.receipts).ok().and_then(|topic| self.states.find(&topic));
-        // A node of version 0.4.0 leaves no record. Its last call is unknown, so making up times could repeat one.
-        if let Some(seen) = seen_elsewhere
-            && receipts.as_ref().is_none_or(|receipts| receipts.read(TIMER_KEY).json.is_none())
-        {
-            running.report_gap(seen.unix_us..began_us);
-        }
+
         match receipts {
             Some(receipts) if timer.has_receipts() => running.run_with_receipts(&receipts, began_us).await,
             Some(receipts) => {
@@ -127,11 +125,12 @@ impl RunningTimer<'_> {
         }
     }
 
-    /// Records that no call is owed up to a time. Returns `false`, after a pause, if the record has changed since `seq`.
+    /// Records that all calls up to `last_us` are done or skipped. Returns `false`, after a pause, if the record has
+    /// changed since `seq`.
     async fn record(&self, last_us: i64, seq: u64) -> bool {
         let json = json!({"put": {TIMER_KEY: self.timer.record(last_us)}, "if": {TIMER_KEY: seq}}).to_string();
         let write = Write { topic: &self.script.receipts, json: &json, id: None };
-        let is_written = NodeStates::new(self.logic).write(write).await.is_ok();
+        let is_written = NodeStates::new(self.scripts).write(write).await.is_ok();
         if !is_written {
             tokio::time::sleep(RETRY).await;
         }
@@ -142,7 +141,7 @@ impl RunningTimer<'_> {
         let mut job = Job::new(self.script, Call::Timer, Caller::Nobody).with_receipt(receipt);
         job.period = Some(period);
         // A failure is counted and logged.
-        let _ = self.logic.scripts.ask_job(job).await;
+        let _ = self.scripts.runner.ask_job(job).await;
     }
 
     fn report_gap(&self, gap_us: Range<i64>) {

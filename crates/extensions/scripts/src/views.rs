@@ -1,10 +1,10 @@
-//! The rows of this node for the versions of scripts.
+//! What operators see of scripts: health checks, metrics, and the view `tickwire observe logic`.
 
 use std::sync::atomic::Ordering::Relaxed;
 
 use futures_util::future::BoxFuture;
 use serde_json::json;
-use tickwire_logic::Share;
+use tickwire_logic::Percentage;
 use tickwire_node::operate::observe::{
     Observable, Row, View, ViewQuery,
     columns::{Unit, column},
@@ -14,7 +14,7 @@ use tickwire_node::operate::observe::{
 };
 use tickwire_runtime::lifecycle::Check;
 
-use super::{extension::Scripting, runner::Outcome};
+use super::{extension::ScriptsExtension, runner::Outcome};
 
 const LOGIC: View = View {
     name: "logic",
@@ -35,13 +35,13 @@ const LOGIC: View = View {
     ],
 };
 
-impl Observable for Scripting {
+impl Observable for ScriptsExtension {
     fn checks(&self) -> Vec<Check> {
         self.0.checks_at_edge()
     }
 
     fn metrics(&self, out: &mut String) {
-        self.0.scripts.write_prometheus(out);
+        self.0.runner.write_prometheus(out);
     }
 
     fn view(&self) -> Option<&'static View> {
@@ -54,7 +54,8 @@ impl Observable for Scripting {
             if query.view != LOGIC.name {
                 return Vec::new();
             }
-            let scripts = self.0.scripts.all();
+
+            let scripts = self.0.runner.all();
             let versions = scripts
                 .values()
                 .flat_map(|script| script.all_stats().into_iter().map(move |stats| (script, stats.calls(), stats)));
@@ -62,27 +63,28 @@ impl Observable for Scripting {
             if !versions.is_empty() {
                 tokio::time::sleep(WINDOW).await;
             }
+
             let mut rows = Vec::new();
             for (script, calls_before, stats) in versions {
                 let running = script.running();
-                let share = running.share_of(&stats.id);
+                let percentage = running.percentage_of(&stats.id);
                 let state = match running.versions().any(|version| version.stats.id == stats.id) {
                     true if stats.is_paused() => "paused",
                     true => "running",
-                    false if share.is_some() => "unavailable",
+                    false if percentage.is_some() => "unavailable",
                     false if stats.last_error().is_some() => "ended",
                     false => continue,
                 };
                 rows.push(row(json!({
                     "script": stats.label,
                     "state": state,
-                    "share_percent": number(share.map_or(0.0, Share::percent)),
+                    "share_percent": number(percentage.map_or(0.0, Percentage::percent)),
                     "calls_per_second": number((stats.calls() - calls_before) as f64 / WINDOW.as_secs_f64()),
                     "p99_ms": stats.p99().map(|time| number(time.as_secs_f64() * 1000.0)),
                     "calls": stats.calls(),
                     "failures": stats.calls_with(Outcome::Failed) + stats.calls_with(Outcome::Paused),
                     "dropped_effects": stats.effects_dropped.load(Relaxed),
-                    "waiting": share.map(|_| script.waiting_calls()),
+                    "waiting": percentage.map(|_| script.waiting_calls()),
                     "memory_bytes": stats.memory_bytes(),
                     "last_error": stats.last_error(),
                 })));

@@ -8,19 +8,21 @@ use tickwire_pubsub::{
     requests::{Request, write_message},
 };
 
-use super::{LogicError, checks::CODES};
+use super::{ScriptError, checks::CODES};
 
-/// With a file, it asks whether the node could run it. Without one, it waits until the node runs the revision.
+/// The request that a node sends to all others when it changes a script.
+///
+/// With a file, it asks whether the node could run that file. Without one, the node answers once it runs the revision.
 #[derive(Debug)]
 pub struct ScriptRequest {
     pub(super) name: String,
     pub(super) file: Bytes,
-    /// 0: the script is removed.
+    /// 0 means that the script was removed.
     pub(super) revision: i64,
 }
 
 /// The warnings of the node, or its refusal.
-pub type Checked = Result<Vec<String>, LogicError>;
+pub type Checked = Result<Vec<String>, ScriptError>;
 
 impl Request for ScriptRequest {
     type Answer = Checked;
@@ -46,7 +48,7 @@ impl Request for ScriptRequest {
     fn encode_answer(answer: &Checked, body: &mut BytesMut) {
         let checked = match answer.clone() {
             Ok(warnings) => pb::ServerScriptChecked { warnings, ..Default::default() },
-            Err(LogicError { code, message }) => {
+            Err(ScriptError { code, message }) => {
                 pb::ServerScriptChecked { error: code.to_owned(), message, warnings: Vec::new() }
             }
         };
@@ -56,6 +58,6 @@ impl Request for ScriptRequest {
     fn decode_answer(body: Bytes) -> Option<Checked> {
         let pb::ServerScriptChecked { error, message, warnings } = pb::ServerScriptChecked::decode(body).ok()?;
         let code = CODES.into_iter().find(|code| *code == error).unwrap_or(CODES[0]);
-        Some(if error.is_empty() { Ok(warnings) } else { Err(LogicError::new(code, message)) })
+        Some(if error.is_empty() { Ok(warnings) } else { Err(ScriptError::new(code, message)) })
     }
 }

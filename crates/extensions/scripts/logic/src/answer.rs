@@ -10,7 +10,7 @@ use crate::{
     json::{self, Members},
 };
 
-/// Each join compares its topic with all patterns, and each socket keeps them.
+/// The most patterns from `rights`. Each socket keeps them in memory, and each join is compared with all of them.
 const PATTERNS_MAX: usize = 1_024;
 
 /// The longest reason of a refusal.
@@ -72,7 +72,8 @@ impl Answer {
     }
 }
 
-/// A binary message stays binary if the hook returns a string, or the value that it has got.
+/// The payload that replaces a message. A binary message stays binary if the hook returns a string, or the value that
+/// it received.
 fn accepted(call: &Call, value: &Payload) -> Payload {
     let Call::Message { payload: sent @ Payload::Binary(_), .. } = call else {
         return Payload::Json(json::json_of(value));
@@ -107,6 +108,7 @@ fn rights(list: Option<Payload>) -> Result<Answer, String> {
             texts.len()
         ));
     }
+
     let parse = |text: &String| {
         Pattern::parse_strict(text)
             .map_err(|error| format!("the pattern {:?} from the hook `rights` {error}", shown(text)))
@@ -118,6 +120,7 @@ fn derived(symbol: &Symbol, inputs: &[QuoteValue], quote: &Payload, names: &Fiel
     const FIELDS: [&str; 7] = ["bid", "ask", "bid_size", "ask_size", "last", "last_size", "ts"];
     let expected = || format!("the value of {symbol} must be nil, or a table with some of {}", FIELDS.join(", "));
     let Members(members) = serde_json::from_slice(quote.bytes()).map_err(|_| expected())?;
+
     let mut out = b"{\"symbol\":".to_vec();
     json::write(&mut out, symbol.as_str());
     // A script may return one of its inputs.
@@ -129,6 +132,7 @@ fn derived(symbol: &Symbol, inputs: &[QuoteValue], quote: &Payload, names: &Fiel
         out.extend_from_slice(format!(",\"{name}\":{value}").as_bytes());
     }
     out.push(b'}');
+
     let quote =
         decode_quote(&out, names).map_err(|cause| format!("the value of {symbol} is not a valid quote: {cause}"))?;
     // The formula has copied a side that an input lacks.
@@ -142,6 +146,7 @@ fn derived(symbol: &Symbol, inputs: &[QuoteValue], quote: &Payload, names: &Fiel
 /// Decodes one quote as the API does.
 pub(crate) fn decode_quote(json: &[u8], names: &FieldNames) -> Result<Quote, String> {
     let batch = names.decode_json(json, 1).map_err(|error| error.to_string())?;
+
     let quote = batch.quotes().next().cloned();
     quote.ok_or_else(|| batch.rejected().iter().map(|rejected| rejected.rejection.to_string()).collect())
 }

@@ -10,8 +10,8 @@ use tickwire_quotes::Symbol;
 
 use crate::{Manifest, QuoteValue, json};
 
-/// Most payloads are smaller.
-const USUAL_BYTES_MAX: usize = 4 << 10;
+/// Larger payloads get more time for their conversion.
+const SMALL_PAYLOAD_BYTES_MAX: usize = 4 << 10;
 
 /// A function that a script can have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
@@ -87,7 +87,8 @@ impl ClientKind {
 }
 
 impl Client {
-    /// The name by which shares and pauses know the client. Anonymous clients of one address count as one, because anybody can open many sockets.
+    /// The [subject](Call::subject) of this client's calls. Anonymous clients from one address count as one, because
+    /// anybody can open many sockets.
     #[must_use]
     pub fn subject(&self) -> Arc<str> {
         self.user
@@ -145,7 +146,8 @@ impl Call {
         }
     }
 
-    /// The user, symbol or device. It selects the version, and pauses and withdrawals count it. The timer has the empty text.
+    /// The *subject* of a call is the user, symbol or device that it is about. It decides whether a canary handles the
+    /// call, and failures are counted by subject. The timer's subject is empty.
     #[must_use]
     pub fn subject(&self) -> Arc<str> {
         match self {
@@ -183,7 +185,7 @@ impl Call {
 
     /// Whether the client's data is unusually large. If such a call exceeds a limit, the data counts as the cause.
     pub(crate) fn is_large(&self) -> bool {
-        self.bytes() > USUAL_BYTES_MAX
+        self.bytes() > SMALL_PAYLOAD_BYTES_MAX
     }
 
     /// Whether the script can replace the payload with bytes.
@@ -241,7 +243,7 @@ impl Call {
         Self::read_arguments(hook, arguments).map_err(|cause| format!("{cause}; {} takes {expected}", hook.name()))
     }
 
-    /// Turns the payload of a call that was read into bytes, if a node would give this script bytes.
+    /// Converts the payload of a test call to bytes, if a node would give this script bytes.
     pub(crate) fn with_bytes_for(mut self, manifest: &Manifest) -> Self {
         let is_of_device = self.hook() == Hook::Device;
         let (Self::Device { payload, .. } | Self::Message { payload, .. }) = &mut self else { return self };

@@ -1,4 +1,4 @@
-//! What a call asks for. Nothing of it happens before the call has ended.
+//! The effects that a call requests. None of them is applied before the call has returned.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -11,7 +11,7 @@ use crate::json;
 /// The effects of one call.
 #[derive(Debug, Default)]
 pub struct Effects {
-    /// One change for each state. They come first, because the call runs again after a conflict.
+    /// One change for each state. They are applied first, because a conflict makes the call run again.
     pub changes: Vec<StateChange>,
     /// All other effects, in their order.
     pub others: Vec<Effect>,
@@ -39,7 +39,7 @@ pub struct StateChange {
     /// The name after `state:`.
     pub state: Arc<str>,
     pub(crate) operations: BTreeMap<String, Operation>,
-    /// The records that the call has read, with their positions. 0: there was none.
+    /// The change applies only if these records are unchanged since these positions. A draft sets them.
     pub(crate) conditions: BTreeMap<String, u64>,
     pub(crate) epoch: Option<Arc<str>>,
 }
@@ -67,7 +67,7 @@ impl Effects {
         self.changes.is_empty() && self.others.is_empty()
     }
 
-    /// Adds an operation. A change has one for each record, so it is joined with an earlier one.
+    /// Adds an operation, and combines it with any earlier one on the same record.
     pub(crate) fn change(&mut self, state: &str, key: String, operation: Operation) {
         let index = self.changes.iter().position(|change| *change.state == *state).unwrap_or_else(|| {
             let operations = BTreeMap::new();
@@ -145,13 +145,13 @@ impl Effect {
 impl StateChange {
     /// The number of records that it changes.
     #[must_use]
-    pub fn records(&self) -> usize {
+    fn records(&self) -> usize {
         self.operations.len()
     }
 
     /// The change as `PATCH /v1/state` takes it.
     #[must_use]
-    pub fn to_json(&self) -> Bytes {
+    pub(crate) fn to_json(&self) -> Bytes {
         #[derive(Default, serde::Serialize)]
         struct Change<'a> {
             put: BTreeMap<&'a str, &'a RawValue>,

@@ -10,7 +10,8 @@ use crate::{Answer, Call, Effects, Failure, FailureKind, Manifest, Record, State
 /// The largest file. A module from Rust with a JSON library has about 100 KiB.
 pub const FILE_BYTES_MAX: usize = 2 << 20;
 
-/// The stack of a thread that compiles or runs scripts. Luau limits its recursion by a count, not by the size of the stack.
+/// The stack of a thread that compiles or runs scripts. Luau limits its recursion by a count, not by the size of the
+/// stack.
 pub const STACK_BYTES: usize = 32 << 20;
 
 /// Why this build cannot run scripts. `None` if it can.
@@ -21,12 +22,12 @@ pub const NO_ENGINES: Option<&str> = match cfg!(feature = "engines") {
     }
 };
 
-/// The limits of one copy of a script.
+/// The limits of one instance of a script.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
-    /// The processor time of one call.
+    /// The CPU time of one call.
     pub call_time: Duration,
-    /// The memory of the copy.
+    /// The memory of the instance.
     pub memory_bytes: usize,
 }
 
@@ -36,7 +37,7 @@ impl Default for Limits {
     }
 }
 
-/// The code of one language.
+/// A compiled script in one of the two languages.
 pub(crate) trait Code: Send + Sync {
     /// Runs the start of the script. Errors begin with the label.
     fn start(&self, scope: Scope, seed: u32) -> Result<Box<dyn Machine>, Failure>;
@@ -69,10 +70,10 @@ pub struct Compiled {
     code: Box<dyn Code>,
     manifest: Arc<Manifest>,
     limits: Limits,
-    pub(crate) may_change_states: bool,
+    may_change_states: bool,
 }
 
-/// The states of a script that only starts.
+/// Stands in for the states while a script is started only to read its manifest.
 struct NoStates;
 
 impl StateReader for NoStates {
@@ -82,7 +83,8 @@ impl StateReader for NoStates {
 }
 
 impl Compiled {
-    /// Compiles Luau or WebAssembly. The messages of failures begin with the label. Call it on a thread with [`STACK_BYTES`].
+    /// Compiles Luau or WebAssembly. The messages of failures begin with the label. Call it on a thread with
+    /// [`STACK_BYTES`].
     ///
     /// # Errors
     /// If the file is invalid or too large, or its start fails.
@@ -93,11 +95,11 @@ impl Compiled {
         parse_duration: fn(&str) -> Option<Duration>,
     ) -> Result<Self, Failure> {
         if file.len() > FILE_BYTES_MAX {
-            return Err(Failure::mistake(label, format_args!("the file has more than {} MiB", FILE_BYTES_MAX >> 20)));
+            return Err(Failure::in_script(label, format_args!("the file has more than {} MiB", FILE_BYTES_MAX >> 20)));
         }
         let code = compile(label, file)?;
         let described = code.start(Scope::new(limits, Arc::default(), Arc::new(NoStates)), 0)?.describe()?;
-        let manifest = Manifest::read(&described, parse_duration).map_err(|cause| Failure::mistake(label, cause))?;
+        let manifest = Manifest::read(&described, parse_duration).map_err(|cause| Failure::in_script(label, cause))?;
         let is_named = |effect: &str| file.windows(effect.len()).any(|text| text == effect.as_bytes());
         let may_change_states = STATE_EFFECTS
             .into_iter()
@@ -123,10 +125,18 @@ impl Compiled {
         self.code.mentions(effect)
     }
 
-    /// Whether the script seems to change a state. One that hides it is refused when it tries.
+    /// Whether the script evidently changes a state. This can miss a change, which is then refused when the script
+    /// makes it.
     #[must_use]
     pub fn changes_states(&self) -> bool {
         STATE_EFFECTS.into_iter().any(|effect| self.mentions(effect))
+    }
+
+    /// Like [`changes_states`](Self::changes_states), but it also finds `local put = state.put`. It finds comments
+    /// too, so it must not be used to refuse a script.
+    #[must_use]
+    pub fn may_change_states(&self) -> bool {
+        self.may_change_states
     }
 
     /// Whether a script seems to check for numbers, and has not set `large_numbers`. This is only good enough for a
@@ -136,13 +146,15 @@ impl Compiled {
         self.manifest.large_numbers.is_none() && self.code.checks_for_numbers()
     }
 
-    /// Starts a copy for this thread. `seed` starts its random numbers.
+    /// Starts an instance for this thread. `seed` initializes its random numbers, and its formulas may return zero and
+    /// negative prices for the `signed` symbols.
     ///
     /// # Errors
     /// If the start fails.
-    pub fn start(&self, states: Arc<dyn StateReader>, seed: u32) -> Result<Instance, Failure> {
+    pub fn start(&self, states: Arc<dyn StateReader>, seed: u32, signed: SignedSymbols) -> Result<Instance, Failure> {
         let machine = self.code.start(Scope::new(self.limits, Arc::clone(&self.manifest), states), seed)?;
-        Ok(Instance { label: Arc::clone(&self.label), machine, is_spoiled: false, names: FieldNames::default() })
+        let names = FieldNames::default().with_signed(signed);
+        Ok(Instance { label: Arc::clone(&self.label), machine, needs_restart: false, names })
     }
 }
 
@@ -156,46 +168,41 @@ fn compile(label: &str, file: &[u8]) -> Result<Box<dyn Code>, Failure> {
 
 #[cfg(not(feature = "engines"))]
 fn compile(label: &str, _: &[u8]) -> Result<Box<dyn Code>, Failure> {
-    Err(Failure::mistake(label, NO_ENGINES.unwrap_or_default()))
+    Err(Failure::in_script(label, NO_ENGINES.unwrap_or_default()))
 }
 
-/// One copy of a script, with its own memory.
+/// One instance of a script, with its own variables and memory.
 pub struct Instance {
     label: Arc<str>,
     machine: Box<dyn Machine>,
-    is_spoiled: bool,
-    /// How the quotes of `derive` are read.
+    needs_restart: bool,
+    /// Decodes the quotes that `derive` returns.
     names: FieldNames,
 }
 
 impl Instance {
-    /// Lets `derive` return zero and negative prices for these symbols.
-    #[must_use]
-    pub fn with_signed(self, signed: SignedSymbols) -> Self {
-        Self { names: FieldNames::default().with_signed(signed), ..self }
-    }
-
     /// Calls a hook that the script [takes](Manifest::takes). `now_us` is the time that the script sees.
     ///
     /// # Errors
     /// If the hook fails, exceeds a limit or returns something else than it should. Then it has no effects.
     pub fn call(&mut self, call: &Call, now_us: i64) -> Result<(Answer, Effects), Failure> {
         let called = self.machine.call(call, now_us);
-        let is_spoiling = |failure: &Failure| {
+        let was_interrupted = |failure: &Failure| {
             matches!(failure.kind, FailureKind::Time | FailureKind::Memory | FailureKind::Trap | FailureKind::Input)
         };
-        self.is_spoiled |= called.as_ref().is_err_and(is_spoiling);
+        self.needs_restart |= called.as_ref().is_err_and(was_interrupted);
         let (values, effects) = called.map_err(|failure| match failure.is_overrun() && call.is_large() {
             true => Failure { kind: FailureKind::Input, ..failure },
             false => failure,
         })?;
-        Ok((Answer::read(call, values, &self.names).map_err(|cause| Failure::mistake(&self.label, cause))?, effects))
+        Ok((Answer::read(call, values, &self.names).map_err(|cause| Failure::in_script(&self.label, cause))?, effects))
     }
 
-    /// Whether a call was ended at a point that the script has not chosen. Then the copy must be replaced.
+    /// Whether a call was interrupted, so that the script's variables may be inconsistent. The instance must then be
+    /// replaced.
     #[must_use]
-    pub fn is_spoiled(&self) -> bool {
-        self.is_spoiled
+    pub fn needs_restart(&self) -> bool {
+        self.needs_restart
     }
 
     /// The memory that it uses now.

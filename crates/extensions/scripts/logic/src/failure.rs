@@ -22,7 +22,7 @@ pub enum FailureKind {
     Error,
     /// A module has aborted, or has done something that WebAssembly forbids.
     Trap,
-    /// The call has used up its processor time.
+    /// The call has used up its CPU time.
     Time,
     /// The script has used up its memory.
     Memory,
@@ -43,8 +43,8 @@ impl Failure {
         Self { kind, message }
     }
 
-    /// A mistake in the script with this label.
-    pub fn mistake(label: &str, message: impl fmt::Display) -> Self {
+    /// An error in the script with this label.
+    pub fn in_script(label: &str, message: impl fmt::Display) -> Self {
         Self::new(FailureKind::Error, format_args!("{label}: {message}"))
     }
 
@@ -55,7 +55,7 @@ impl Failure {
     }
 }
 
-/// The beginning of a text from a script, for a message.
+/// Shortens a text from a script for an error message.
 pub(crate) fn shown(text: &str) -> &str {
     &text[..text.floor_char_boundary(64)]
 }

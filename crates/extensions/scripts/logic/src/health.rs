@@ -1,4 +1,4 @@
-//! Decides when a version pauses, and when it is withdrawn. Pure.
+//! Decides when a version is paused, and when it is rolled back.
 
 use std::{
     collections::VecDeque,
@@ -11,13 +11,13 @@ use tickwire_timing::Backoff;
 
 use crate::{FailureKind, Hook};
 
-/// How long a call that has exceeded a limit counts.
+/// How long an *overrun* counts, which is a call that exceeded a limit.
 const WINDOW: Duration = Duration::from_secs(10);
 
-/// After so many of them, their user, symbol or device pauses.
+/// After this many overruns, the version is paused for their user, symbol or device.
 const OVERRUNS_OF_SUBJECT: usize = 3;
 
-/// If so many users, symbols or devices have one, the whole version pauses.
+/// If this many subjects have an overrun, the version is paused for everyone.
 const SUBJECTS_TO_PAUSE: usize = 5;
 
 /// The pauses double from one second to a minute.
@@ -26,11 +26,11 @@ const PAUSES: Backoff = Backoff { first: Duration::from_millis(500), cap: Durati
 /// After this time without a pause, the next one is short again.
 const FORGIVEN_AFTER: Duration = Duration::from_mins(2);
 
-/// If calls of so many users, symbols or devices have failed, and they are more than a hundredth of all, the version is withdrawn.
-const SUBJECTS_TO_WITHDRAW: usize = 10;
+/// A version is rolled back if calls for this many subjects have failed, and the failures exceed 1 % of the calls.
+const SUBJECTS_TO_ROLL_BACK: usize = 10;
 
-/// The fewest failures of one symbol that withdraw a version.
-const FAILURES_TO_WITHDRAW: u64 = 10;
+/// The fewest failures that roll a version back.
+const FAILURES_TO_ROLL_BACK: u64 = 10;
 
 /// The pauses of one version on one thread.
 #[derive(Debug, Default)]
@@ -92,64 +92,44 @@ impl Pauses {
     }
 }
 
-/// The failures of one version on one node since it was put into use.
-#[derive(Debug, Default)]
+/// The failures of one hook of a new version on one node. Each hook has its own count, because the calls of a busy
+/// hook would hide another one that always fails.
+#[derive(Debug)]
 pub struct FailureCount {
-    /// The number of calls before that.
+    hook: Hook,
+    /// The number of calls before the counting began.
     calls_before: u64,
     failures: u64,
     subjects: HashSet<Arc<str>>,
-    /// The timer has no subject, so each of its failures counts as one.
-    of_timer: usize,
 }
 
 impl FailureCount {
-    /// Begins to count. The version has had this many calls.
-    #[must_use]
-    pub fn new(calls: u64) -> Self {
-        Self { calls_before: calls, ..Self::default() }
-    }
-
-    /// Counts a failure. `calls` includes it. Returns whether the version must be withdrawn.
-    pub fn failed(&mut self, subject: &Arc<str>, calls: u64) -> bool {
-        self.failures += 1;
-        if subject.is_empty() {
-            self.of_timer += 1;
-        } else if self.subjects.len() < SUBJECTS_TO_WITHDRAW {
-            self.subjects.insert(Arc::clone(subject));
-        }
-        self.subjects.len() + self.of_timer >= SUBJECTS_TO_WITHDRAW
-            && self.failures * 100 > calls.saturating_sub(self.calls_before)
-    }
-}
-
-/// The failures of one hook. Each has its own count, because the calls of a busy hook would hide another one that always fails.
-#[derive(Debug)]
-pub struct HookFailures {
-    hook: Hook,
-    count: FailureCount,
-}
-
-impl HookFailures {
     /// Begins to count. The hook has had this many calls.
     #[must_use]
     pub fn new(hook: Hook, calls: u64) -> Self {
-        Self { hook, count: FailureCount::new(calls) }
+        Self { hook, calls_before: calls, failures: 0, subjects: HashSet::new() }
     }
 
-    /// Counts a failure. `calls` counts the calls of the hook, including this one. Returns whether the version must be withdrawn.
+    /// Counts a failure, and returns whether the version must be rolled back. `calls` counts the calls of the hook,
+    /// including this one.
     pub fn failed(&mut self, subject: &Arc<str>, calls: u64) -> bool {
-        let is_widespread = self.count.failed(subject, calls);
-        let failures = self.count.failures;
-        let calls = calls.saturating_sub(self.count.calls_before);
-        // A script can have fewer than ten subjects. The more they can influence a call, the more calls must fail.
+        self.failures += 1;
+        if self.subjects.len() < SUBJECTS_TO_ROLL_BACK {
+            self.subjects.insert(Arc::clone(subject));
+        }
+
+        let calls = calls.saturating_sub(self.calls_before);
+        let exceeds_one_percent = self.failures * 100 > calls;
+        let is_widespread = self.subjects.len() >= SUBJECTS_TO_ROLL_BACK && exceeds_one_percent;
+
+        // A script can have fewer than ten subjects. The more a subject can influence a call, the more calls must fail.
         let is_frequent = match self.hook {
-            Hook::Derive | Hook::Timer => failures * 100 > calls,
-            Hook::Quote => failures * 2 > calls,
+            Hook::Derive | Hook::Timer => exceeds_one_percent,
+            Hook::Quote => self.failures * 2 > calls,
             // One client or device must not be able to bring an old version back.
             Hook::Device | Hook::Rights | Hook::Join | Hook::Message | Hook::Leave => false,
         };
-        is_widespread || (is_frequent && failures >= FAILURES_TO_WITHDRAW)
+        is_widespread || (is_frequent && self.failures >= FAILURES_TO_ROLL_BACK)
     }
 }
 
@@ -191,22 +171,22 @@ mod tests {
     }
 
     #[test]
-    fn one_subject_withdraws_by_the_share_of_its_hook() {
-        let withdrawn_at = |hook, calls_per_failure: u64| {
-            let mut count = HookFailures::new(hook, 500);
+    fn one_subject_causes_a_rollback_at_the_failure_rate_of_its_hook() {
+        let rolled_back_at = |hook, calls_per_failure: u64| {
+            let mut count = FailureCount::new(hook, 500);
             (1..=200).find(|failures| count.failed(&user(1), 500 + failures * calls_per_failure))
         };
         for (hook, enough) in [(Hook::Derive, 99), (Hook::Quote, 1)] {
-            assert_eq!((withdrawn_at(hook, enough), withdrawn_at(hook, enough + 1)), (Some(10), None), "{hook:?}");
+            assert_eq!((rolled_back_at(hook, enough), rolled_back_at(hook, enough + 1)), (Some(10), None), "{hook:?}");
         }
-        assert_eq!([Hook::Message, Hook::Device].map(|hook| withdrawn_at(hook, 1)), [None; 2]);
+        assert_eq!([Hook::Message, Hook::Device].map(|hook| rolled_back_at(hook, 1)), [None; 2]);
     }
 
     #[test]
-    fn withdrawal_needs_ten_users_and_more_than_one_percent() {
-        let mut of_one = FailureCount::new(0);
+    fn rollback_needs_ten_users_and_more_than_one_percent() {
+        let mut of_one = FailureCount::new(Hook::Message, 0);
         assert!(!(1..=100).any(|calls| of_one.failed(&user(1), calls)));
-        let mut rare = FailureCount::new(500);
+        let mut rare = FailureCount::new(Hook::Message, 500);
         assert!(!(1..=10).any(|number| rare.failed(&user(number), 1_500)));
         assert!(rare.failed(&user(1), 1_501));
     }

@@ -32,7 +32,7 @@ pub struct Manifest {
     /// Whether edge nodes run it too.
     pub is_for_edge: bool,
     pub(crate) payloads: Payloads,
-    /// Whether its formulas expect inputs without bid and ask. Those for 0.4.0 do not.
+    /// Whether its formulas handle inputs without a bid and ask.
     pub(crate) optional_sides: bool,
     /// `None` if the script has not chosen. Then they are decimals.
     pub(crate) large_numbers: Option<LargeNumbers>,
@@ -56,7 +56,7 @@ pub(crate) enum LargeNumbers {
     Float,
 }
 
-/// Names, and beginnings of names.
+/// Exact names and prefixes.
 #[derive(Debug, Default)]
 struct Names {
     exact: HashSet<Box<str>>,
@@ -120,6 +120,7 @@ impl Manifest {
             }
             Described::deserialize(serde_json::json!({key: value})).map_err(|error| format!("{key}: {error}"))?;
         }
+
         let Described {
             mut hooks,
             symbols,
@@ -133,11 +134,13 @@ impl Manifest {
             large_numbers,
             derive,
         } = serde_json::from_slice(json).map_err(|error| error.to_string())?;
+
         hooks.retain(|hook| *hook != Hook::Derive);
         hooks.extend((!derive.is_empty()).then_some(Hook::Derive));
         states.extend(private.iter().cloned());
         states.sort();
         states.dedup();
+
         let manifest = Self {
             hooks,
             symbols: patterns("symbols", &symbols)?,
@@ -169,6 +172,7 @@ impl Manifest {
                 _ => {}
             }
         }
+
         if self.is_for_edge && self.has(Hook::Derive) {
             return Err("edge nodes take no quotes, so a script with edge = true cannot have derive".to_owned());
         }
@@ -189,9 +193,10 @@ impl Manifest {
         self.hooks.contains(&hook)
     }
 
-    /// The next time of `timer` after this one. It is a multiple of `every` since 1970, so a new version or node keeps the rhythm.
+    /// The next time of `timer` after this one. It is a multiple of `every` since 1970, so a new version or node keeps
+    /// the schedule.
     #[must_use]
-    pub fn next_timer(&self, since_1970: Duration) -> Option<Duration> {
+    pub(crate) fn next_timer(&self, since_1970: Duration) -> Option<Duration> {
         let every = self.every?.as_micros();
         u64::try_from((since_1970.as_micros() / every + 1) * every).ok().map(Duration::from_micros)
     }
@@ -311,7 +316,7 @@ pub fn find_cycle<'a>(manifests: impl IntoIterator<Item = &'a Manifest>) -> Opti
     for (symbol, from) in manifests.into_iter().flat_map(|manifest| &manifest.derive) {
         inputs.entry(symbol).or_default().extend(from);
     }
-    // A search in depth, which removes each input that it has visited.
+    // A depth-first search, which removes each input that it has visited.
     while let Some(first) = inputs.keys().next().copied() {
         let mut path = vec![first];
         let mut on_path = HashSet::<_>::from_iter([first]);

@@ -1,4 +1,4 @@
-//! The quotes that scripts get, and the turns of their symbols.
+//! The quotes that scripts get, and the queue that limits the calls of `quote` for each symbol.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -23,13 +23,13 @@ pub struct QuoteValue {
     pub ask_size: Option<Decimal>,
     pub last: Option<Decimal>,
     pub last_size: Option<Decimal>,
-    /// The highest bid of the merged updates. Without a bid, the last price counts.
+    /// The highest bid of the conflated updates. Without a bid, the last price counts.
     pub high: Option<Decimal>,
     /// The lowest one.
     pub low: Option<Decimal>,
     pub ts: Option<i64>,
     pub seq: u64,
-    /// The number of merged updates.
+    /// The number of conflated updates.
     pub n: u64,
 }
 
@@ -153,15 +153,16 @@ impl QuoteValue {
     }
 }
 
-/// The waiting updates of one script. Each symbol has at most one, into which newer ones are merged. Times count from any fixed moment.
+/// The waiting updates of one script. Each symbol has at most one, into which newer ones are conflated. Times count
+/// from any fixed moment.
 #[derive(Debug, Default)]
-pub struct QuoteTurns {
-    symbols: HashMap<Symbol, SymbolTurn>,
+pub struct QuoteQueue {
+    symbols: HashMap<Symbol, QueuedSymbol>,
     due: BTreeSet<(Duration, Symbol)>,
 }
 
 #[derive(Debug, Default)]
-struct SymbolTurn {
+struct QueuedSymbol {
     waiting: Option<Box<QuoteValue>>,
     /// The quote of the last call.
     before: Option<Box<QuoteValue>>,
@@ -171,7 +172,7 @@ struct SymbolTurn {
     is_running: bool,
 }
 
-impl QuoteTurns {
+impl QuoteQueue {
     /// Adds an update.
     pub fn offer(&mut self, quote: QuoteValue, now: Duration) {
         let turn = self.symbols.entry(quote.symbol.clone()).or_default();
@@ -228,7 +229,7 @@ mod tests {
 
     #[test]
     fn merged_updates_keep_their_extremes_and_wait_for_the_interval() {
-        let mut turns = QuoteTurns::default();
+        let mut turns = QuoteQueue::default();
         let at = Duration::from_millis;
         turns.offer(quote(5), at(0));
         assert!(matches!(turns.take(at(0)), Some(Call::Quote { before: None, .. })));

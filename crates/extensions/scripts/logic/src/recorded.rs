@@ -6,13 +6,13 @@ use tickwire_quotes::{LastTrade, Quote, Symbol, TradeAction, TradeEffect, TradeT
 
 use crate::{
     QuoteValue,
-    derived::{InputChange, InputValue},
+    computed::{InputChange, InputValue},
 };
 
 /// The default of `trades.remembered`.
 const TRADES_MAX: usize = 2_000;
 
-/// Trades that are four hours apart are different, whatever their ids are.
+/// Trades that are four hours apart are different even if they have the same id, because venues reuse ids.
 const ID_REUSE_US: u64 = 4 * 3_600_000_000;
 
 #[derive(Debug)]
@@ -53,6 +53,7 @@ impl RecordedTicker {
         if sides.is_none() && last.is_none() {
             return None;
         }
+
         if sides.is_some() || quote.trade().is_none() {
             self.ts = quote.ts();
         }
@@ -74,6 +75,7 @@ impl RecordedTicker {
             trade.effect = terms.effect.unwrap_or(trade.effect);
             return Some(was_last || self.last_trade() == known);
         }
+
         let ts = quote.ts().unwrap_or(now_us);
         if known.is_some_and(|known| self.trades[known].ts.abs_diff(ts) < ID_REUSE_US) {
             return None;

@@ -1,4 +1,5 @@
-//! The surroundings of one call: its time, its limits, the states that it reads and the effects that it asks for. Both engines use them.
+//! The scope of one call: its clock and limits, the states that it reads, and the effects that it requests. Both
+//! engines use it.
 
 use std::{
     collections::BTreeMap,
@@ -19,7 +20,7 @@ use crate::{
 /// The most effects of one call.
 const EFFECTS_MAX: usize = 1_000;
 
-/// The size of all effects of one call, and of one returned value.
+/// The maximum size of all effects of one call, and of each returned value.
 pub(crate) const OUTPUT_BYTES_MAX: usize = 4 << 20;
 
 /// The longest key of a record, as in states.
@@ -37,11 +38,12 @@ const CONVERSION_FACTOR: u32 = 20;
 /// The same for a call with a large payload.
 const LARGE_CONVERSION_FACTOR: u32 = 200;
 
-/// A formula gets the time of one call for each so many inputs, up to [`FORMULA_FACTOR_MAX`] times.
+/// A formula gets `logic.call_time` once for every so many inputs, up to [`FORMULA_FACTOR_MAX`] times.
 const INPUTS_PER_CALL_TIME: usize = 25;
 const FORMULA_FACTOR_MAX: u32 = 40;
 
-/// How many times as much memory as the script its arguments may have. As tables, a list of points is twenty times as large as its JSON.
+/// How many times as much memory as the script its arguments may have. As tables, a list of points is twenty times as
+/// large as its JSON.
 pub(crate) const ARGUMENTS_MEMORY_FACTOR: usize = 8;
 
 /// The shared states, as a script sees them.
@@ -61,7 +63,7 @@ pub struct Record {
     pub epoch: Option<Arc<str>>,
 }
 
-/// The clock of a script, while the node converts a value. Both are processor times of the thread.
+/// The clock of a script, while the node converts a value. Both are CPU times of the thread.
 #[derive(Clone, Copy)]
 struct StoppedClock {
     since: Duration,
@@ -75,19 +77,20 @@ pub(crate) struct Scope {
     /// `None` while the script starts.
     hook: Option<Hook>,
     pub(crate) now_us: i64,
-    /// The processor time that the call may use.
+    /// The CPU time that the call may use.
     allowed: Duration,
-    /// The processor time of the thread at which the call is ended.
+    /// The CPU time of the thread at which the call is ended.
     ends_at: Duration,
-    /// Before this time, the call cannot have used up its processor time. Reading that costs a system call.
+    /// Before this time, the call cannot have used up its CPU time. Reading that costs a system call.
     check_at: Instant,
-    /// The processor time that conversions may still take.
+    /// The CPU time that conversions may still take.
     conversion_time: Duration,
     /// Set during a conversion, and after one that has exceeded a limit.
     stopped: Option<StoppedClock>,
     /// The first limit that the call has exceeded. The script can catch the error, but the call fails all the same.
     pub(crate) overrun: Option<FailureKind>,
-    reads: BTreeMap<(String, String), Record>,
+    /// The records that the call has read, by state and key.
+    reads: BTreeMap<(String, String), Option<Bytes>>,
     effects: Effects,
     effect_count: usize,
     /// The bytes that the node keeps for the call.
@@ -137,16 +140,10 @@ impl Scope {
         self.kept_bytes = 0;
     }
 
-    /// Takes the effects. Each change names the records of its state that the call has read.
+    /// Ends the call, and returns its effects.
     pub(crate) fn end(&mut self) -> Effects {
-        let mut effects = std::mem::take(&mut self.effects);
-        for ((state, key), Record { seq, epoch, .. }) in std::mem::take(&mut self.reads) {
-            if let Some(change) = effects.changes.iter_mut().find(|change| *change.state == *state) {
-                change.conditions.insert(key, seq);
-                change.epoch = change.epoch.take().or(epoch);
-            }
-        }
-        effects
+        self.reads.clear();
+        std::mem::take(&mut self.effects)
     }
 
     /// Stops the clock of the script. The time for conversions runs instead.
@@ -158,7 +155,8 @@ impl Scope {
         }
     }
 
-    /// Starts the clock of the script again. A failed conversion is charged to it, because it can catch the error and try again.
+    /// Starts the clock of the script again. A failed conversion is charged to it, because it can catch the error and
+    /// try again.
     pub(crate) fn end_conversion(&mut self, has_failed: bool) {
         let Some(StoppedClock { since, ends_at }) = self.stopped.take_if(|_| self.overrun.is_none()) else { return };
         let now = thread_time();
@@ -224,7 +222,7 @@ impl Scope {
             return Ok(None);
         }
         let known = self.reads.entry((state.to_owned(), key.to_owned()));
-        let json = known.or_insert_with(|| self.states.read(state, key)).json.clone();
+        let json = known.or_insert_with(|| self.states.read(state, key).json).clone();
         let change = self.effects.changes.iter().find(|change| *change.state == *state);
         let record = match change.and_then(|change| change.operations.get(key)) {
             None => return Ok(json),
@@ -259,6 +257,7 @@ impl Scope {
             Some(Hook::Derive) if name != "log" => return Err(format!("{name} cannot be used in derive")),
             Some(_) => {}
         }
+
         self.effect_count += 1;
         let bytes = arguments.iter().map(|argument| argument.bytes().len()).sum();
         self.effects.bytes += bytes;
@@ -266,6 +265,7 @@ impl Scope {
         if self.effect_count > EFFECTS_MAX {
             return Err(self.exceed(FailureKind::Effects));
         }
+
         let value = |index: usize, what: &str| {
             let given = arguments.get(index).filter(|value| !json::is_null(value));
             given.ok_or_else(|| format!("{name}: the {what} is missing"))
@@ -274,6 +274,7 @@ impl Scope {
             json::text_of(value(index, what)?).ok_or_else(|| format!("{name}: the {what} must be a string"))
         };
         let payload = |index| value(index, "payload").map(json::json_of);
+
         let effect = match name {
             "send" => Effect::Send { user: text(0, "user")?, payload: payload(1)? },
             "broadcast" => {

@@ -1,6 +1,7 @@
-//! The versions of one script, and which of them run. Pure.
+//! The versions of one script, and which of them run.
 //!
-//! [`Versions`] is one record of a shared state. A node changes it with a condition on its position, and repeats that after a conflict.
+//! [`Versions`] is one record of a shared state. A node changes it with a condition on its position, and repeats that
+//! after a conflict.
 
 use std::{fmt, str::FromStr, time::Duration};
 
@@ -8,19 +9,18 @@ use ring::digest::{Context, SHA256, digest};
 use serde::{Deserialize, Serialize};
 use tickwire_faults::mutated;
 
-/// The number of versions that stay.
+/// How many versions of a script are kept.
 const KEPT: usize = 20;
 
-/// How long nodes count the failures of a version that was put into use.
+/// For this long after a change of version, failures can roll it back.
 const WATCH: Duration = Duration::from_mins(10);
 
 tickwire_faults::mutations! {
     /// A deliberate bug in the rule of versions. The simulator must find each of them.
-    #[non_exhaustive]
     LogicMutation:
 
-    /// A withdrawal applies although the versions have changed since the failures were counted.
-    LateWithdrawalApplies,
+    /// An automatic rollback applies although the versions have changed since the failures were counted.
+    LateRollbackApplies,
     /// The failures of a version that was restored are counted too.
     RestoredVersionWatched,
     /// A version that runs can be among the oldest ones that are removed.
@@ -55,15 +55,16 @@ fn first_word(digest: &[u8]) -> u32 {
     u32::from_be_bytes(*digest.first_chunk().expect("a digest has 32 bytes"))
 }
 
-/// A part of all users, symbols or devices, in hundredths of a percent.
+/// A percentage of all users, symbols or devices, stored in hundredths of a percent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Share(u16);
+pub struct Percentage(u16);
 
-impl Share {
+impl Percentage {
     /// Everybody.
     pub const ALL: Self = Self(10_000);
 
-    /// Whether a user, symbol or device belongs to it. All nodes agree, and a larger share includes a smaller one.
+    /// Whether a user, symbol or device is selected. All nodes agree on this, and raising the percentage keeps the
+    /// selected ones.
     #[must_use]
     pub fn includes(self, script: &str, subject: &str) -> bool {
         let mut hash = Context::new(&SHA256);
@@ -71,14 +72,14 @@ impl Share {
         first_word(hash.finish().as_ref()) % u32::from(Self::ALL.0) < u32::from(self.0)
     }
 
-    /// The share in percent.
+    /// The value from 0 to 100.
     #[must_use]
     pub fn percent(self) -> f64 {
         f64::from(self.0) / 100.0
     }
 }
 
-impl FromStr for Share {
+impl FromStr for Percentage {
     type Err = String;
 
     /// Reads `5%`, `0,5 %` or `5`. A fraction without `%` could mean two things.
@@ -101,19 +102,20 @@ impl FromStr for Share {
 pub struct Versions {
     /// Rises with each change. It is at least the time of the change in microseconds, so it also rises after a removal.
     pub revision: i64,
-    /// The version for everybody who is not in the share of `trial`.
+    /// The version for all subjects that the canary does not handle.
     pub current: Option<VersionId>,
-    /// A version that runs for a share.
-    pub trial: Option<(VersionId, Share)>,
+    /// A version that runs for a percentage of the subjects.
+    #[serde(rename = "trial")]
+    pub canary: Option<(VersionId, Percentage)>,
     /// The versions that `current` has replaced, the newest one last.
     earlier: Vec<VersionId>,
-    /// The versions whose files stay, the newest one last.
+    /// The versions whose files are kept, the newest last.
     pub kept: Vec<KeptVersion>,
-    /// The version that failures can withdraw, and until when.
+    /// The version that failures can roll back, and until when.
     watched: Option<(VersionId, i64)>,
 }
 
-/// A version whose file stays.
+/// A version whose file is kept.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeptVersion {
     /// Its name.
@@ -122,28 +124,29 @@ pub struct KeptVersion {
     pub pushed_us: i64,
     /// The name of the API key.
     pub pushed_by: String,
-    /// The error because of which it was withdrawn.
-    pub withdrawn: Option<String>,
+    /// The error that caused its automatic rollback.
+    #[serde(rename = "withdrawn")]
+    pub rolled_back: Option<String>,
 }
 
 /// A change of the versions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the variants describe their fields")]
 pub enum VersionChange {
-    /// Adds a version, and uses it for a share.
-    Push { id: VersionId, share: Share, by: String },
-    /// Uses a version that is kept.
-    Use { id: VersionId, share: Share },
-    /// Ends the trial, or else returns to the version before.
+    /// Adds a version, and runs it. Below 100 %, it becomes the canary.
+    Push { id: VersionId, percentage: Percentage, by: String },
+    /// Runs a version that is kept.
+    Use { id: VersionId, percentage: Percentage },
+    /// Ends the canary, or else restores the previous version.
     Back,
-    /// The same after failures that a node has counted at this revision.
-    Withdraw { revision: i64, error: String },
+    /// The same as an automatic rollback, after failures that a node has counted at this revision.
+    AutomaticRollback { revision: i64, error: String },
 }
 
 /// Why a change is not possible.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum VersionError {
-    /// It is not among the kept ones.
+    /// The version is not among the kept ones.
     #[error("there is no version {0}; `tickwire logic list` shows the versions")]
     Unknown(VersionId),
     /// Nothing is left to return to.
@@ -162,73 +165,77 @@ impl Versions {
     pub fn changed(&self, change: &VersionChange, now_us: i64) -> Result<Self, VersionError> {
         let mut next = Self { revision: now_us.max(self.revision + 1), ..self.clone() };
         match change {
-            VersionChange::Push { id, share, by } => {
+            VersionChange::Push { id, percentage, by } => {
                 next.kept.retain(|kept| kept.id != *id);
                 next.kept.push(KeptVersion {
                     id: id.clone(),
                     pushed_us: now_us,
                     pushed_by: by.clone(),
-                    withdrawn: None,
+                    rolled_back: None,
                 });
-                next.start(id, *share, now_us)?;
+                next.start(id, *percentage, now_us)?;
                 next.remove_oldest();
             }
-            VersionChange::Use { id, share } => next.start(id, *share, now_us)?,
+            VersionChange::Use { id, percentage } => next.start(id, *percentage, now_us)?,
             VersionChange::Back => drop(next.go_back()?),
-            VersionChange::Withdraw { revision, error } => {
-                if *revision != self.revision && !mutated(LogicMutation::LateWithdrawalApplies) {
+            VersionChange::AutomaticRollback { revision, error } => {
+                if *revision != self.revision && !mutated(LogicMutation::LateRollbackApplies) {
                     return Err(VersionError::Outdated);
                 }
                 let id = next.go_back()?;
-                next.kept.iter_mut().filter(|kept| kept.id == id).for_each(|kept| kept.withdrawn = Some(error.clone()));
+                next.kept
+                    .iter_mut()
+                    .filter(|kept| kept.id == id)
+                    .for_each(|kept| kept.rolled_back = Some(error.clone()));
             }
         }
         Ok(next)
     }
 
-    /// The versions that run, with their shares.
-    pub fn running(&self) -> impl Iterator<Item = (&VersionId, Share)> {
-        let of_trial = self.trial.as_ref().map_or(0, |(_, share)| share.0);
-        let current = self.current.iter().map(move |id| (id, Share(Share::ALL.0.saturating_sub(of_trial))));
-        current.chain(self.trial.iter().map(|(id, share)| (id, *share)))
+    /// The versions that run, with their percentages.
+    pub fn running(&self) -> impl Iterator<Item = (&VersionId, Percentage)> {
+        let of_canary = self.canary.as_ref().map_or(0, |(_, percentage)| percentage.0);
+        let current = self.current.iter().map(move |id| (id, Percentage(Percentage::ALL.0.saturating_sub(of_canary))));
+        current.chain(self.canary.iter().map(|(id, percentage)| (id, *percentage)))
     }
 
-    /// Until when failures can withdraw a version, in microseconds since the Unix epoch.
+    /// Until when failures can roll a version back, in microseconds since the Unix epoch.
     #[must_use]
     pub fn watched_until(&self, id: &VersionId) -> Option<i64> {
         self.watched.as_ref().filter(|(watched, _)| watched == id).map(|(_, until)| *until)
     }
 
-    fn start(&mut self, id: &VersionId, share: Share, now_us: i64) -> Result<(), VersionError> {
+    fn start(&mut self, id: &VersionId, percentage: Percentage, now_us: i64) -> Result<(), VersionError> {
         let kept = self.kept.iter_mut().find(|kept| kept.id == *id).ok_or_else(|| VersionError::Unknown(id.clone()))?;
-        kept.withdrawn = None;
-        self.trial = None;
+        kept.rolled_back = None;
+        self.canary = None;
         if self.current.as_ref() == Some(id) {
-            // It has not changed, so its time of watching is not renewed.
+            // The version is unchanged, so its period for an automatic rollback does not start again.
             self.watched.take_if(|(watched, _)| watched != id);
             return Ok(());
         }
-        if share < Share::ALL {
-            self.trial = Some((id.clone(), share));
+        if percentage < Percentage::ALL {
+            self.canary = Some((id.clone(), percentage));
         } else {
             self.earlier.retain(|earlier| earlier != id);
             self.earlier.extend(self.current.replace(id.clone()));
         }
         let until = now_us.saturating_add(WATCH.as_secs().cast_signed() * 1_000_000);
-        self.watched = (self.trial.is_some() || !self.earlier.is_empty()).then(|| (id.clone(), until));
+        self.watched = (self.canary.is_some() || !self.earlier.is_empty()).then(|| (id.clone(), until));
         Ok(())
     }
 
     /// Returns the version that has ended.
     fn go_back(&mut self) -> Result<VersionId, VersionError> {
-        let ended = match self.trial.take() {
+        let ended = match self.canary.take() {
             Some((id, _)) => id,
             None => {
                 let earlier = self.earlier.pop().ok_or(VersionError::NoEarlier)?;
                 self.current.replace(earlier).ok_or(VersionError::NoEarlier)?
             }
         };
-        // Otherwise a fault that is not in the script would withdraw one version after the other.
+        // The restored version is not watched. Otherwise a fault outside the script would roll back one version after
+        // the other.
         let until = self.watched.take().filter(|_| mutated(LogicMutation::RestoredVersionWatched));
         self.watched = self.current.clone().zip(until.map(|(_, until)| until));
         Ok(ended)
@@ -253,26 +260,41 @@ mod tests {
         VersionId::of(&[number])
     }
 
-    fn pushed(versions: &Versions, number: u8, share: &str) -> Versions {
-        let push = VersionChange::Push { id: id(number), share: share.parse().unwrap(), by: "ops".to_owned() };
+    fn pushed(versions: &Versions, number: u8, percentage: &str) -> Versions {
+        let push =
+            VersionChange::Push { id: id(number), percentage: percentage.parse().unwrap(), by: "ops".to_owned() };
         versions.changed(&push, 0).unwrap()
     }
 
     #[test]
-    fn back_ends_the_trial_and_then_walks_through_the_earlier_versions() {
+    fn back_ends_the_canary_and_then_walks_through_the_earlier_versions() {
         let versions = pushed(&pushed(&pushed(&Versions::default(), 1, "100%"), 2, "100%"), 3, "5%");
-        assert_eq!(versions.running().collect::<Vec<_>>(), [(&id(2), Share(9_500)), (&id(3), Share(500))]);
+        assert_eq!(versions.running().collect::<Vec<_>>(), [(&id(2), Percentage(9_500)), (&id(3), Percentage(500))]);
         let versions = versions.changed(&VersionChange::Back, 0).unwrap();
-        assert_eq!(versions.running().collect::<Vec<_>>(), [(&id(2), Share::ALL)]);
+        assert_eq!(versions.running().collect::<Vec<_>>(), [(&id(2), Percentage::ALL)]);
         let versions = versions.changed(&VersionChange::Back, 0).unwrap();
         assert_eq!(versions.current, Some(id(1)));
         assert_eq!(versions.changed(&VersionChange::Back, 0), Err(VersionError::NoEarlier));
     }
 
     #[test]
+    fn stored_record_keeps_its_field_names() {
+        let stored = serde_json::json!({
+            "revision": 7,
+            "current": "aaaaaaaa",
+            "trial": ["bbbbbbbb", 500],
+            "earlier": [],
+            "kept": [{"id": "cccccccc", "pushed_us": 1, "pushed_by": "ops", "withdrawn": "it fails"}],
+            "watched": null,
+        });
+        let versions: Versions = serde_json::from_value(stored.clone()).unwrap();
+        assert_eq!(serde_json::json!(versions), stored);
+    }
+
+    #[test]
     fn last_twenty_versions_can_be_used() {
         let versions = (1..=25).fold(Versions::default(), |versions, number| pushed(&versions, number, "100%"));
-        let used = |number| versions.changed(&VersionChange::Use { id: id(number), share: Share::ALL }, 0);
+        let used = |number| versions.changed(&VersionChange::Use { id: id(number), percentage: Percentage::ALL }, 0);
         assert_eq!(used(6).unwrap().current, Some(id(6)));
         assert_eq!(used(5), Err(VersionError::Unknown(id(5))));
     }
@@ -286,13 +308,15 @@ mod tests {
     }
 
     #[test]
-    fn share_selects_its_part_of_the_users() {
-        let users = |share: Share| (0..10_000).filter(move |user| share.includes("words", &format!("user-{user}")));
-        assert!((440..560).contains(&users(Share(500)).count()));
-        assert!(users(Share(500)).all(|user| Share(2_000).includes("words", &format!("user-{user}"))));
-        for (text, share) in [("5%", 500), ("5", 500), ("0,5 %", 50), ("100%", 10_000)] {
-            assert_eq!(text.parse(), Ok(Share(share)));
+    fn percentage_selects_its_part_of_the_users() {
+        let users = |percentage: Percentage| {
+            (0..10_000).filter(move |user| percentage.includes("words", &format!("user-{user}")))
+        };
+        assert!((440..560).contains(&users(Percentage(500)).count()));
+        assert!(users(Percentage(500)).all(|user| Percentage(2_000).includes("words", &format!("user-{user}"))));
+        for (text, percentage) in [("5%", 500), ("5", 500), ("0,5 %", 50), ("100%", 10_000)] {
+            assert_eq!(text.parse(), Ok(Percentage(percentage)));
         }
-        assert!(["0.05", "1", "0%", "101%", "half"].iter().all(|text| text.parse::<Share>().is_err()));
+        assert!(["0.05", "1", "0%", "101%", "half"].iter().all(|text| text.parse::<Percentage>().is_err()));
     }
 }

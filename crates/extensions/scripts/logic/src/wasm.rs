@@ -1,4 +1,5 @@
-//! Scripts as WebAssembly modules. Calls and results are JSON in the module's memory; docs/wasm.md describes the interface.
+//! Scripts as WebAssembly modules. Calls and results are JSON in the module's memory; docs/wasm.md describes the
+//! interface.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -18,10 +19,10 @@ use crate::{
     scope::{ARGUMENTS_MEMORY_FACTOR, OUTPUT_BYTES_MAX, Scope},
 };
 
-/// About so many instructions run between two looks at the clock.
+/// About this many instructions run between two checks of the clock.
 const FUEL_PER_SLICE: u64 = 20_000;
 
-/// The fuel of a module's start section, which cannot be continued after a look at the clock.
+/// The fuel for a module's start section, which cannot be paused to check the clock.
 const FUEL_OF_START: u64 = 10_000_000;
 
 const TABLE_ELEMENTS_MAX: usize = 100_000;
@@ -68,8 +69,8 @@ impl WasmCode {
         config.wasm_multi_value(false);
         // Each module has its own engine, because an engine never frees code.
         let module = Module::new(&Engine::new(&config), file);
-        let module =
-            module.map_err(|error| Failure::mistake(label, format_args!("not a valid WebAssembly module: {error}")))?;
+        let module = module
+            .map_err(|error| Failure::in_script(label, format_args!("not a valid WebAssembly module: {error}")))?;
         if let Some(import) =
             module.imports().find(|it| it.module() != "env" || !["tw_read", "abort"].contains(&it.name()))
         {
@@ -80,7 +81,7 @@ impl WasmCode {
                 false => "only env.tw_read and env.abort exist",
             };
             let name = format!("{}.{}", shown(import.module()), shown(import.name()));
-            return Err(Failure::mistake(label, format_args!("the module imports {name}, but {hint}")));
+            return Err(Failure::in_script(label, format_args!("the module imports {name}, but {hint}")));
         }
         let is_in_file = |name: &&str| {
             file.windows(name.len() + 2)
@@ -117,7 +118,7 @@ impl Code for WasmCode {
             return Err(failure(&self.label, &mut store, &TrapCode::GrowthOperationLimited.into()));
         }
         let instance = self.instantiate(&mut store).map_err(|error| failure(&self.label, &mut store, &error))?;
-        let missing = |export| Failure::mistake(&self.label, format_args!("the module must export {export}"));
+        let missing = |export| Failure::in_script(&self.label, format_args!("the module must export {export}"));
         let memory = instance.get_memory(&store, "memory").ok_or_else(|| missing("its memory as memory"))?;
         let alloc = instance.get_typed_func(&store, "tw_alloc").map_err(|_| missing("tw_alloc(i32) -> i32"))?;
         let call = instance.get_typed_func(&store, "tw_call").map_err(|_| missing("tw_call(i32, i32) -> i64"))?;
@@ -180,16 +181,17 @@ impl Machine for WasmMachine {
         let described = self.exchange(br#"{"describe":[]}"#)?;
         match serde_json::from_slice::<json::Members<'_>>(&described) {
             Ok(_) => Ok(described),
-            Err(error) => {
-                Err(Failure::mistake(&self.label, format_args!("the result of describe is not a JSON object: {error}")))
-            }
+            Err(error) => Err(Failure::in_script(
+                &self.label,
+                format_args!("the result of describe is not a JSON object: {error}"),
+            )),
         }
     }
 
     fn call(&mut self, call: &Call, now_us: i64) -> Result<(Vec<Payload>, Effects), Failure> {
         // A module could take an absent price for zero.
         if !self.store.data().scope.manifest.unexpected_inputs(call).is_empty() {
-            return Err(Failure::mistake(
+            return Err(Failure::in_script(
                 &self.label,
                 "an input with only a last price needs the setting optional_sides",
             ));

@@ -1,4 +1,5 @@
-//! Calls that change states. They wait until the thread of their script has added them to a draft, and a task has written it.
+//! Batches of calls that change states. The script's thread adds such calls to a draft, and they are answered once the
+//! committer has written it.
 
 use std::{
     collections::VecDeque,
@@ -10,38 +11,39 @@ use parking_lot::Mutex;
 use tickwire_logic::{Answer, Draft, Effects, Hook, Read, Receipt, Record, StateReader};
 use tokio::sync::oneshot;
 
-use super::{Job, Running, Verdict, Version};
+use super::{CallResult, Job, RunningVersions, Version};
 
 /// A draft takes no further calls beyond this size.
 const BYTES_MAX: usize = 1 << 20;
 
-/// Nor after this time, because other nodes may wait for their turns.
+/// A draft takes no further calls after this time, because other nodes may be waiting for their turn.
 const TIME_MAX: Duration = Duration::from_millis(100);
 
 /// The changes of one call reach all copies within this time, also during a failover.
 const SETTLING: Duration = Duration::from_secs(15);
 
 /// A call with the result of its last run.
-pub struct Attempt {
+pub(crate) struct Attempt {
     pub(crate) job: Box<Job>,
     /// `None` if the node has no version for the call.
-    pub version: Option<Arc<Version>>,
-    pub(crate) verdict: Verdict,
+    pub(crate) version: Option<Arc<Version>>,
+    pub(crate) result: CallResult,
     pub(crate) effects: Effects,
     pub(super) reads: Vec<Read>,
 }
 
 impl Attempt {
-    /// Replaces the result by one without effects, which holds whatever the states have.
-    pub fn cancel(&mut self, verdict: Verdict) {
-        self.verdict = verdict;
+    /// Replaces the result with one that has no effects, and depends on no record.
+    pub(crate) fn cancel(&mut self, result: CallResult) {
+        self.result = result;
         self.effects = Effects::default();
         self.reads.clear();
     }
 
-    /// A failed `leave` or `timer` has its receipt too, or it would run for ever.
-    pub fn receipt(&self) -> Option<&Receipt> {
-        let is_refused = self.job.call.hook() == Hook::Join && !matches!(self.verdict, Ok(Answer::Accept(_)));
+    /// The receipt to write. A refused `join` has none. A failed `leave` or `timer` keeps its receipt, or it would be
+    /// repeated forever.
+    pub(crate) fn receipt(&self) -> Option<&Receipt> {
+        let is_refused = self.job.call.hook() == Hook::Join && !matches!(self.result, Ok(Answer::Accept(_)));
         self.job.receipt.as_ref().filter(|_| !is_refused)
     }
 
@@ -49,7 +51,8 @@ impl Attempt {
         !self.effects.changes.is_empty() || self.receipt().is_some() || self.may_have_torn_read(began_at)
     }
 
-    /// Whether the call may have seen one half of another call. A copy can change during a call, and two copies do not change together.
+    /// Whether the call may have seen only part of another call's changes. The copy of a state can change during a
+    /// call, and the copies of two states do not change at the same moment.
     fn may_have_torn_read(&self, began_at: Instant) -> bool {
         let matters = match self.job.call.hook() {
             Hook::Rights | Hook::Derive => false,
@@ -66,22 +69,22 @@ impl Attempt {
 }
 
 /// The calls for one draft.
-pub struct Batch {
+pub(crate) struct Batch {
     pub(crate) draft: Draft,
-    /// The draft has the states of these versions.
-    pub(crate) running: Arc<Running>,
+    /// The versions for whose states the draft was opened.
+    pub(crate) running: Arc<RunningVersions>,
     /// The calls that are not in the draft, oldest first.
-    pub waiting: VecDeque<Attempt>,
-    pub added: Vec<Attempt>,
+    pub(crate) waiting: VecDeque<Attempt>,
+    pub(crate) added: Vec<Attempt>,
     pub(crate) calls_max: usize,
 }
 
-/// A batch on the thread of its script.
+/// A batch while the script's thread fills it.
 pub(super) struct OpenBatch {
     pub(super) batch: Batch,
     done: oneshot::Sender<Batch>,
     began_at: Option<Instant>,
-    /// So many added calls have let the next call of their key into the batch.
+    /// How many of the added calls have been checked for a waiting call with the same key.
     pub(super) followed: usize,
 }
 
@@ -95,7 +98,7 @@ impl OpenBatch {
         added.len() >= *calls_max || draft.bytes() >= BYTES_MAX || self.began_at.is_some_and(|at| now >= at + TIME_MAX)
     }
 
-    /// Adds a call, unless another node has made it.
+    /// Adds a call. Its changes are left out if its receipt shows that another node has already made the call.
     pub(super) fn add(&mut self, mut attempt: Attempt, now: Instant) {
         let draft = &mut self.batch.draft;
         let topic = &attempt.job.script.receipts;
@@ -109,7 +112,7 @@ impl OpenBatch {
         self.began_at.get_or_insert(now);
     }
 
-    /// Gives the batch back to its task, unless the node ends.
+    /// Returns the batch to the committer, which is only gone if the node is stopping.
     pub(super) fn close(self) {
         let _ = self.done.send(self.batch);
     }
@@ -123,7 +126,7 @@ pub(super) struct Reading {
     pub(super) reads: Vec<Read>,
 }
 
-/// The states as one copy of a script reads them.
+/// Reads states for one instance of a script, and records each read so that conflicts can be detected.
 pub(super) struct RecordingReader {
     pub(super) version: Arc<Version>,
     pub(super) reading: Arc<Mutex<Reading>>,

@@ -1,4 +1,5 @@
-//! Gives the messages of devices to the hook `device`. A node takes messages before it has loaded its scripts, so the first ones wait here.
+//! Passes the messages of devices to the hook `device`. A node accepts messages before it has loaded its scripts, so
+//! the first ones are queued here.
 
 use std::sync::{
     Arc,
@@ -13,12 +14,13 @@ use tickwire_pubsub::Payload;
 use tickwire_runtime::telemetry;
 
 use super::{
-    Caller, Scripts,
+    Caller, Runner,
     job::{BYTES_MAX, CALLS_MAX},
     metrics::QUEUE,
 };
 
-/// The messages from before the first load of the scripts. They have the limits of a script's waiting calls; further ones are dropped.
+/// The messages from before the first load of the scripts. They have the limits of a script's waiting calls; further
+/// ones are dropped.
 #[derive(Default)]
 pub(super) struct EarlyMessages {
     /// It is set while `backlog` is locked, so no message overtakes an earlier one.
@@ -66,7 +68,7 @@ impl EarlyMessages {
     }
 }
 
-impl MessageTap for Scripts {
+impl MessageTap for Runner {
     /// Calls the hook `device` of each script that wants the messages on this MQTT topic.
     fn offer(&self, message: &Message) {
         if device_and_path(&message.topic).is_some() && !self.early.keep(message) && self.threads.get().is_some() {
@@ -75,13 +77,13 @@ impl MessageTap for Scripts {
     }
 }
 
-impl Scripts {
+impl Runner {
     /// The number of messages that wait for the first load of the scripts.
     pub(crate) fn early_messages(&self) -> usize {
         self.early.backlog.lock().messages.len()
     }
 
-    /// Makes the calls for these messages. Later messages do not wait.
+    /// Calls the hooks for the queued messages. Later messages go to the hooks directly.
     pub(crate) fn release_early_messages(&self) {
         let mut backlog = self.early.backlog.lock();
         let Backlog { messages, dropped, .. } = std::mem::take(&mut *backlog);
@@ -97,7 +99,7 @@ impl Scripts {
         }
     }
 
-    /// Scripts for the edge have seen the messages of a site there.
+    /// Scripts with `edge = true` skip messages from edge nodes, because they have already seen them there.
     fn call_device_hooks(&self, message: &DeviceMessage) {
         let Some((device, path)) = device_and_path(&message.topic) else { return };
         for script in self.by_name.load().values() {

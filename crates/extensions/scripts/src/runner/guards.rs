@@ -1,4 +1,5 @@
-//! The questions that ports ask a guard. A guard that fails or is missing refuses.
+//! Runs the guards, for the core's `Authorizer` and for Phoenix channels. A guard that fails or is missing refuses the
+//! client.
 
 use std::{fmt, net::IpAddr, sync::Arc};
 
@@ -10,7 +11,7 @@ use tickwire_pubsub::{Pattern, Payload};
 use tickwire_runtime::telemetry;
 use tokio::sync::oneshot;
 
-use super::{Caller, Job, Member, Release, Script, Scripts, Verdict, job::Callback, members::Stay};
+use super::{CallResult, Caller, Job, Member, Release, Runner, Script, job::Callback, members::Stay};
 
 /// A client as scripts see it.
 pub(crate) fn client_of(principal: &Principal, address: Option<IpAddr>) -> Client {
@@ -29,14 +30,14 @@ fn script_client(GuardedClient { identity, address }: &GuardedClient) -> Client 
 
 /// An accepted join.
 #[derive(Debug)]
-pub struct Admission {
-    pub member: Member,
+pub(crate) struct Admission {
+    pub(crate) member: Member,
     /// The value for the reply.
-    pub extra: Option<Payload>,
-    pub release: Release,
+    pub(crate) extra: Option<Payload>,
+    pub(crate) release: Release,
 }
 
-impl Authorizer for Scripts {
+impl Authorizer for Runner {
     fn rights<'a>(
         &'a self,
         name: &'a str,
@@ -57,7 +58,7 @@ impl Authorizer for Scripts {
     fn admits_without_join(&self, name: &str, principal: &Principal) -> Option<bool> {
         let script = self.find(name)?;
         let version = script.version_for(principal.name().map_or("", |user| user)).filter(|it| it.guards_topics())?;
-        // The share of an anonymous client depends on its address, which is not known here.
+        // An anonymous client's version depends on its address, which is unknown here, so all versions count.
         Some(!if principal.name().is_some() {
             version.manifest().has(Hook::Join)
         } else {
@@ -114,9 +115,9 @@ impl Authorizer for Scripts {
     }
 }
 
-impl Scripts {
+impl Runner {
     /// Asks whether a client may join a topic. Refusals are reported here.
-    pub async fn join(
+    pub(crate) async fn join(
         self: &Arc<Self>,
         name: &str,
         client: Client,
@@ -140,11 +141,13 @@ impl Scripts {
         let topic: Arc<str> = topic.into();
         let call = Call::Join { client: client.clone(), topic: Arc::clone(&topic), params };
         let (sender, admission) = oneshot::channel();
+
         let member = Member::new(self, &script, client, topic, stay);
         let receipt = member.receipt();
-        // If the client has given up in the meantime, the member is dropped here. So each accepted join has its `leave`.
-        let admit = move |verdict, release| {
-            let admitted = accepted(verdict).map(|extra| Admission { member: member.admitted(), extra, release });
+        // If the client has given up in the meantime, the member is dropped here. So each accepted join has its
+        // `leave`.
+        let admit = move |result, release| {
+            let admitted = accepted(result).map(|extra| Admission { member: member.admitted(), extra, release });
             drop(sender.send(admitted));
         };
         self.submit(Job::new(&script, call, Caller::anywhere(admit)).with_receipt(receipt));
@@ -152,7 +155,7 @@ impl Scripts {
     }
 
     /// Asks whether a message may be sent. `decided` gets the payload to send. Refusals are reported here.
-    pub fn message(
+    pub(crate) fn message(
         &self,
         name: &str,
         message: GuardedMessage,
@@ -164,29 +167,30 @@ impl Scripts {
             self.report(name, &client, &GuardRefusal::Unavailable);
             return decided(Err(GuardRefusal::Unavailable), Release::default());
         };
+
         let call = Call::Message { client, topic, event, payload: payload.clone() };
         let subject = call.subject();
         let guard = Arc::clone(&script);
-        let decide = move |verdict, release| {
-            let decision = accepted(verdict).map(|replaced| replaced.map_or(payload, canonical));
+        let decide = move |result, release| {
+            let decision = accepted(result).map(|replaced| replaced.map_or(payload, normalized));
             decided(decision.inspect_err(|refusal| report(&guard.label_for(&subject), refusal)), release);
         };
         self.call(&script, call, caller(Box::new(decide)));
     }
 
     /// Counts and logs a refusal.
-    pub fn report(&self, name: &str, client: &Client, refusal: &GuardRefusal) {
+    pub(crate) fn report(&self, name: &str, client: &Client, refusal: &GuardRefusal) {
         report(&self.find(name).map_or_else(|| name.to_owned(), |script| script.label_for(&client.subject())), refusal);
     }
 }
 
 /// The message of a client, for the hook `message`.
 #[derive(Debug)]
-pub struct GuardedMessage {
-    pub client: Client,
-    pub topic: Arc<str>,
-    pub event: Arc<str>,
-    pub payload: Payload,
+pub(crate) struct GuardedMessage {
+    pub(crate) client: Client,
+    pub(crate) topic: Arc<str>,
+    pub(crate) event: Arc<str>,
+    pub(crate) payload: Payload,
 }
 
 /// Counts and logs a refusal.
@@ -194,16 +198,16 @@ fn report(label: &str, refusal: &GuardRefusal) {
     telemetry::refused(refusal.code(), "a guard refuses a client", &format_args!("{label}: {}", refusal.reason()));
 }
 
-fn accepted(verdict: Verdict) -> Result<Option<Payload>, GuardRefusal> {
-    match verdict? {
+fn accepted(result: CallResult) -> Result<Option<Payload>, GuardRefusal> {
+    match result? {
         Answer::Accept(value) => Ok(value),
         Answer::Refuse(reason) => Err(GuardRefusal::Refused(reason)),
         _ => Err(GuardRefusal::Failed),
     }
 }
 
-/// JSON from a script in the form of JSON from clients: on one line, and with each key once.
-pub(crate) fn canonical(payload: Payload) -> Payload {
+/// Normalizes JSON like that from clients: on one line, and with each key once. Invalid JSON becomes bytes.
+pub(crate) fn normalized(payload: Payload) -> Payload {
     match payload {
         Payload::Json(json) => tickwire_channels::json::canonical(&json).map_or(Payload::Binary(json), Payload::Json),
         binary => binary,

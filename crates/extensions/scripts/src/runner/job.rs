@@ -1,4 +1,4 @@
-//! A call on its way: through the queue, the script and its effects, back to its caller.
+//! A job is one call, from the moment it is queued until its caller has the result.
 
 use std::{
     ops::Range,
@@ -12,41 +12,42 @@ use tickwire_market::{Moment, Symbol};
 use tickwire_runtime::telemetry;
 use tokio::sync::oneshot;
 
-use super::{Lane, Outcome, Script, Version, metrics::QUEUE};
+use super::{Outcome, Script, ThreadKind, Version, metrics::QUEUE};
 
 /// The most calls of one script that wait for one thread. All clients of a room can leave at once.
 pub(super) const CALLS_MAX: usize = 65_536;
 
-/// The size of their payloads. One call that waits alone can be larger.
+/// The total size of their payloads. The last call that is admitted can exceed it.
 pub(super) const BYTES_MAX: usize = 32 << 20;
 
 /// The result of a call for its caller.
-pub(crate) type Verdict = Result<Answer, GuardRefusal>;
+pub(crate) type CallResult = Result<Answer, GuardRefusal>;
 
-pub(crate) type Callback = Box<dyn FnOnce(Verdict, Release) + Send>;
+pub(crate) type Callback = Box<dyn FnOnce(CallResult, Release) + Send>;
 
-/// The party that gets the verdict.
-pub enum Caller {
+/// Who gets the result of a call, and on which thread.
+pub(crate) enum Caller {
     Nobody,
-    /// A function that only passes the verdict on, so that it can run on the thread of the script.
+    /// A function that only forwards the result, so it is safe to run on the script's thread.
     Anywhere(Callback),
-    /// A function that takes locks of other threads. A task with the normal priority runs it, in the order of the calls.
+    /// A function that takes locks which other threads need. The script's thread has a low priority and must not hold
+    /// those, so the effects task runs the function, in the order of the calls.
     InTask(Callback),
 }
 
 impl Caller {
-    pub(crate) fn anywhere(callback: impl FnOnce(Verdict, Release) + Send + 'static) -> Self {
+    pub(crate) fn anywhere(callback: impl FnOnce(CallResult, Release) + Send + 'static) -> Self {
         Self::Anywhere(Box::new(callback))
     }
 }
 
-/// The effects of a call wait until this is dropped. So the reaction to a message does not arrive before the message.
+/// Holds back the effects of a call until it is dropped, so that the reaction to a message cannot overtake the message.
 #[derive(Debug, Default)]
-pub struct Release(#[expect(dead_code, reason = "it is only dropped")] Option<oneshot::Sender<()>>);
+pub(crate) struct Release(#[expect(dead_code, reason = "it is only dropped")] Option<oneshot::Sender<()>>);
 
 impl Release {
-    /// With the future that ends when it is dropped.
-    pub fn new() -> (Self, oneshot::Receiver<()>) {
+    /// Also returns a future that resolves when the value is dropped.
+    pub(crate) fn new() -> (Self, oneshot::Receiver<()>) {
         let (sender, released) = oneshot::channel();
         (Self(Some(sender)), released)
     }
@@ -55,7 +56,7 @@ impl Release {
 /// Calls with the same key keep their order.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) enum Key {
-    /// Of the hook `quote`.
+    /// The symbol in a call of `quote`.
     Symbol(Symbol),
     /// A topic, a device, a user or a computed symbol.
     Name(Arc<str>),
@@ -71,27 +72,27 @@ pub(crate) struct Job {
     /// The number of its batches that have ended in a conflict.
     pub(crate) conflicts: u32,
     pub(super) receipt: Option<Receipt>,
-    /// Whether its last batch has found that another node has made the call.
+    /// Whether its receipt has shown that another node already made this call.
     pub(crate) is_duplicate: bool,
-    /// For `timer`: from its time until the next one, in microseconds since 1970.
+    /// For `timer`: the period from its scheduled time to the next, in microseconds since 1970.
     pub(crate) period: Option<Range<i64>>,
     pub(super) caller: Caller,
     is_admitted: bool,
 }
 
 /// A call that has run, with the effects to apply.
-pub struct Answered {
+pub(crate) struct Answered {
     pub(crate) job: Box<Job>,
-    pub version: Arc<Version>,
-    pub answer: Answer,
+    pub(crate) version: Arc<Version>,
+    pub(crate) answer: Answer,
     pub(crate) effects: Vec<Effect>,
     pub(crate) at: Instant,
-    /// Set if the caller has its verdict already.
+    /// Set if the caller already has the result. The effects wait until it resolves.
     pub(crate) released: Option<oneshot::Receiver<()>>,
 }
 
 impl Answered {
-    /// Gives the caller its answer now, unless it needs the task of the effects.
+    /// Answers the caller at once, unless its callback must run in the effects task.
     pub(super) fn new(mut job: Box<Job>, version: Arc<Version>, answer: Answer, effects: Vec<Effect>) -> Self {
         let released = job.can_answer_anywhere().then(|| {
             let (release, released) = Release::new();
@@ -105,7 +106,7 @@ impl Answered {
 impl Job {
     /// Counts the call as waiting, until it is dropped.
     pub(crate) fn new(script: &Arc<Script>, call: Call, caller: Caller) -> Box<Self> {
-        let waiting = &script.waiting[Lane::of(call.hook()) as usize];
+        let waiting = &script.waiting[ThreadKind::of(call.hook()) as usize];
         let calls = waiting.calls.fetch_add(1, Ordering::Relaxed);
         let bytes = waiting.bytes.fetch_add(call.bytes(), Ordering::Relaxed);
         Box::new(Self {
@@ -128,7 +129,7 @@ impl Job {
         self
     }
 
-    /// The time that the script sees. A timer that makes up a missed time sees that time.
+    /// The time that the script sees. A timer call that makes up for a missed one sees its scheduled time.
     pub(super) fn now_us(&self) -> i64 {
         let now_us = Moment::now().unix_us;
         self.period.as_ref().filter(|period| !period.contains(&now_us)).map_or(now_us, |period| period.start)
@@ -155,7 +156,7 @@ impl Job {
         now >= self.queued_at + self.script.wait
     }
 
-    /// Whether its client must be refused. A call that has its key is the next one to run.
+    /// Whether a guard has waited so long that its client must be refused. The call that is next for its key is exempt.
     pub(super) fn is_late(&self, now: Instant) -> bool {
         self.call.hook().is_guard() && !self.has_key && self.has_waited_long(now)
     }
@@ -164,16 +165,16 @@ impl Job {
         !matches!(self.caller, Caller::InTask(_))
     }
 
-    /// Gives the caller the verdict, unless it has one.
-    pub(crate) fn answer(&mut self, verdict: Verdict, release: Release) {
+    /// Gives the caller the result, unless it already has it.
+    pub(crate) fn answer(&mut self, result: CallResult, release: Release) {
         match std::mem::replace(&mut self.caller, Caller::Nobody) {
             Caller::Nobody => {}
-            Caller::Anywhere(callback) | Caller::InTask(callback) => callback(verdict, release),
+            Caller::Anywhere(callback) | Caller::InTask(callback) => callback(result, release),
         }
     }
 
-    pub(crate) fn finish(mut self: Box<Self>, verdict: Verdict, release: Release) {
-        self.answer(verdict, release);
+    pub(crate) fn finish(mut self: Box<Self>, result: CallResult, release: Release) {
+        self.answer(result, release);
     }
 
     /// Refuses or drops a call for which there is no room or time.
@@ -194,7 +195,7 @@ impl Job {
 
 impl Drop for Job {
     fn drop(&mut self) {
-        let waiting = &self.script.waiting[Lane::of(self.call.hook()) as usize];
+        let waiting = &self.script.waiting[ThreadKind::of(self.call.hook()) as usize];
         waiting.calls.fetch_sub(1, Ordering::Relaxed);
         waiting.bytes.fetch_sub(self.call.bytes(), Ordering::Relaxed);
     }

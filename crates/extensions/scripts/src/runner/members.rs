@@ -1,4 +1,5 @@
-//! The clients that a guard has let in. The cluster has a record of each, so that `leave` also runs after the loss of their node.
+//! Members are the clients that a guard has admitted. The cluster keeps a record of each, so that `leave` also runs if
+//! their node is lost.
 
 use std::{
     fmt,
@@ -13,7 +14,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tickwire_logic::{Call, Client, Hook, Receipt};
 use tickwire_runtime::telemetry;
 
-use super::{Caller, Job, Script, Scripts};
+use super::{Caller, Job, Runner, Script};
 
 /// Makes a client join again.
 type Interrupt = Box<dyn Fn() + Send>;
@@ -21,10 +22,10 @@ type Interrupt = Box<dyn Fn() + Send>;
 /// Whether new members get records.
 #[derive(Debug, Clone, Default)]
 pub(crate) enum Recording {
-    /// No other node could call `leave`.
+    /// The script has no `leave`, or this is an edge node, for which no other node could call it.
     #[default]
     Off,
-    /// With the name of this node, which begins the keys.
+    /// Contains the tag of this node, with which the keys of the records begin.
     On(Arc<str>),
     /// The state is full, or cannot be read.
     Unavailable,
@@ -32,15 +33,15 @@ pub(crate) enum Recording {
 
 /// The recorded members of one script on this node, from the call of `join` until the end of `leave`.
 #[derive(Default)]
-pub struct Members {
+pub(crate) struct Members {
     pub(crate) recording: Mutex<Recording>,
     by_key: Mutex<HashMap<Arc<str>, Option<Interrupt>>>,
     revision: AtomicU64,
 }
 
 impl Members {
-    /// It grows with each join and leave.
-    pub fn revision(&self) -> u64 {
+    /// A number that increases with each join and leave.
+    pub(crate) fn revision(&self) -> u64 {
         self.revision.load(Relaxed)
     }
 
@@ -50,16 +51,16 @@ impl Members {
         by_key
     }
 
-    pub fn contains(&self, key: &str) -> bool {
+    pub(crate) fn contains(&self, key: &str) -> bool {
         self.by_key.lock().contains_key(key)
     }
 
     /// The keys of the members whose joins are complete.
-    pub fn joined(&self) -> Vec<Arc<str>> {
+    pub(crate) fn joined(&self) -> Vec<Arc<str>> {
         self.by_key.lock().iter().filter(|(_, interrupt)| interrupt.is_some()).map(|(key, _)| Arc::clone(key)).collect()
     }
 
-    pub fn interrupt(&self, key: &str) {
+    pub(crate) fn interrupt(&self, key: &str) {
         let interrupt = self.by_key.lock().get_mut(key).and_then(Option::take);
         interrupt.into_iter().for_each(|interrupt| interrupt());
     }
@@ -109,8 +110,8 @@ pub(super) enum Stay {
 
 /// A client on a topic. Once a guard has let it in, dropping it calls `leave`.
 #[derive(Debug)]
-pub struct Member {
-    scripts: Arc<Scripts>,
+pub(crate) struct Member {
+    runner: Arc<Runner>,
     script: Arc<Script>,
     client: Client,
     topic: Arc<str>,
@@ -119,16 +120,10 @@ pub struct Member {
 }
 
 impl Member {
-    pub(super) fn new(
-        scripts: &Arc<Scripts>,
-        script: &Arc<Script>,
-        client: Client,
-        topic: Arc<str>,
-        stay: Stay,
-    ) -> Self {
+    pub(super) fn new(runner: &Arc<Runner>, script: &Arc<Script>, client: Client, topic: Arc<str>, stay: Stay) -> Self {
         let key =
             (stay == Stay::Lasting && script.running().has(Hook::Leave)).then(|| MemberKey::new(script)).flatten();
-        Self { scripts: Arc::clone(scripts), script: Arc::clone(script), client, topic, key, is_admitted: false }
+        Self { runner: Arc::clone(runner), script: Arc::clone(script), client, topic, key, is_admitted: false }
     }
 
     /// The receipt of its `join`.
@@ -147,7 +142,8 @@ impl Member {
         self
     }
 
-    /// Sets the function that makes the client join again. It runs if another node has taken this one for dead, and has called `leave`.
+    /// Sets the function that makes the client join again. It runs if another node has considered this one dead, and
+    /// has called `leave` for the client.
     pub(crate) fn on_expulsion(&self, interrupt: impl Fn() + Send + 'static) {
         if let Some(MemberKey(key, script)) = &self.key {
             script.members.change().insert(Arc::clone(key), Some(Box::new(interrupt)));
@@ -162,7 +158,7 @@ impl Drop for Member {
             let call = Call::Leave { client: std::mem::take(&mut self.client), topic: Arc::clone(&self.topic) };
             let receipt = key.as_ref().map(|key| Receipt::Leave(Arc::clone(&key.0)));
             let caller = Caller::anywhere(move |_, _| drop(key));
-            self.scripts.submit(Job::new(&self.script, call, caller).with_receipt(receipt));
+            self.runner.submit(Job::new(&self.script, call, caller).with_receipt(receipt));
         }
     }
 }

@@ -1,15 +1,16 @@
-//! The metrics of scripts. They are written here instead of recorded, because the series of old versions must disappear.
+//! The metrics of scripts. They are rendered here and bypass the global recorder, because the series of old versions
+//! must disappear.
 
 use std::{fmt::Write as _, sync::atomic::Ordering::Relaxed};
 
-use tickwire_logic::{Hook, Share};
+use tickwire_logic::{Hook, Percentage};
 
-use super::{Outcome, Script, Scripts, Stats, stats::BOUNDS_US};
+use super::{Outcome, Runner, Script, Stats, stats::BOUNDS_US};
 
 /// The label of dropped calls in `tickwire_dropped_total`.
 pub(super) const QUEUE: &str = "logic";
 
-/// The rest of the name, further labels, and the value.
+/// The suffix of the metric's name, additional labels, and the value.
 type Sample = (&'static str, String, f64);
 
 /// The name, the type, the description, and the samples of one version.
@@ -17,7 +18,7 @@ type Family = (&'static str, &'static str, &'static str, fn(&Script, &Stats) -> 
 
 const FAMILIES: [Family; 11] = [
     ("tickwire_logic_share", "gauge", "The share of a version, from 0 to 1", |script, stats| {
-        single(script.running().share_of(&stats.id).map_or(0.0, Share::percent) / 100.0)
+        single(script.running().percentage_of(&stats.id).map_or(0.0, Percentage::percent) / 100.0)
     }),
     ("tickwire_logic_unavailable", "gauge", "1 if this node cannot run a version of the cluster", |script, stats| {
         single(u8::from(script.running().lacks(&stats.id)).into())
@@ -35,14 +36,14 @@ const FAMILIES: [Family; 11] = [
         single(stats.late_inputs.load(Relaxed) as f64)
     }),
     ("tickwire_logic_withdrawals_total", "counter", "Versions that this node has withdrawn", |_, stats| {
-        single(stats.withdrawals.load(Relaxed) as f64)
+        single(stats.rollbacks.load(Relaxed) as f64)
     }),
     (
         "tickwire_logic_waiting_calls",
         "gauge",
         "The waiting calls of a script, at its newest running version",
         |script, stats| {
-            let is_newest = script.running().shares.last().is_some_and(|(id, _)| *id == stats.id);
+            let is_newest = script.running().percentages.last().is_some_and(|(id, _)| *id == stats.id);
             if is_newest { single(script.waiting_calls() as f64) } else { Vec::new() }
         },
     ),
@@ -86,9 +87,9 @@ fn durations(_: &Script, stats: &Stats) -> Vec<Sample> {
     samples
 }
 
-impl Scripts {
+impl Runner {
     /// Appends the metrics in the format of Prometheus. The names of scripts and versions need no escapes.
-    pub fn write_prometheus(&self, out: &mut String) {
+    pub(crate) fn write_prometheus(&self, out: &mut String) {
         let scripts = self.all();
         for (name, kind, help, samples) in FAMILIES.iter().filter(|_| !scripts.is_empty()) {
             let _ = writeln!(out, "# HELP {name} {help}\n# TYPE {name} {kind}");

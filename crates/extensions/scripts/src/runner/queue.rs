@@ -1,4 +1,4 @@
-//! The waiting calls and the copies of one script on one thread.
+//! The queued calls of one script on one thread, and the instances that run them.
 
 use std::{
     collections::VecDeque,
@@ -9,52 +9,52 @@ use std::{
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 use tickwire_access::authorizer::GuardRefusal;
-use tickwire_config::logic::LogicConfig;
-use tickwire_logic::{Answer, Budget, Effects, Failure, FailureKind, FormulaNeeds, Hook, Instance, Pauses, QuoteTurns};
+use tickwire_logic::{Answer, Budget, Effects, Failure, FailureKind, FormulaNeeds, Hook, Instance, Pauses, QuoteQueue};
 use tickwire_market::SignedSymbols;
 use tickwire_workers::catch_panic;
 
 use super::{
-    Answered, Attempt, Caller, Job, Lane, Outcome, QuoteBatch, Release, Script, Stats, Version,
+    Answered, Attempt, Caller, Job, Outcome, QuoteBatch, Release, Script, Stats, ThreadKind, Version,
     batch::{OpenBatch, Reading, RecordingReader},
     job::Key,
     payloads::decoded,
 };
+use crate::settings::LogicConfig;
 
-/// For the rate of effects, so many bytes count as one.
+/// For `logic.effects_per_second`, this many bytes count as one effect.
 const BYTES_PER_EFFECT: usize = 1_024;
 
 pub(super) struct ScriptQueue {
     pub(super) script: Arc<Script>,
-    /// Its processor time.
+    /// The CPU time that the script has used.
     pub(super) budget: Budget,
-    lane: Lane,
+    thread: ThreadKind,
     config: LogicConfig,
     signed: SignedSymbols,
     effects_budget: Budget,
     ready: VecDeque<Box<Job>>,
-    /// The keys of calls whose changes are on their way, with the calls that wait for them.
-    held: HashMap<Key, Held>,
-    /// It comes before all other calls, because other nodes may wait for it.
+    /// The keys of calls whose changes are being written, with the later calls that wait for them.
+    busy_keys: HashMap<Key, BusyKey>,
+    /// The batch that is being filled. It has priority over all other calls, because other nodes may be waiting for it.
     batch: Option<OpenBatch>,
     reading: Arc<Mutex<Reading>>,
-    quotes: QuoteTurns,
+    quotes: QuoteQueue,
     /// The times of `quotes` count from here.
     started_at: Instant,
     /// Quotes and other calls take turns.
     is_turn_of_quotes: bool,
-    copies: Vec<VersionCopy>,
+    instances: Vec<VersionInstance>,
     formula_needs: FormulaNeeds,
 }
 
 #[derive(Default)]
-struct Held {
-    /// The calls that have followed the first one into a batch, and are not answered.
+struct BusyKey {
+    /// How many further calls with this key have entered a batch, and are not answered yet.
     followers: usize,
     waiting: VecDeque<Box<Job>>,
 }
 
-struct VersionCopy {
+struct VersionInstance {
     version: Arc<Version>,
     /// `None` until the next call needs it.
     instance: Option<Instance>,
@@ -62,22 +62,22 @@ struct VersionCopy {
 }
 
 impl ScriptQueue {
-    pub(super) fn new(script: Arc<Script>, lane: Lane, config: LogicConfig, signed: SignedSymbols) -> Self {
+    pub(super) fn new(script: Arc<Script>, thread: ThreadKind, config: LogicConfig, signed: SignedSymbols) -> Self {
         Self {
             signed,
             script,
             budget: Budget::default(),
-            lane,
+            thread,
             config,
             effects_budget: Budget::default(),
             ready: VecDeque::new(),
-            held: HashMap::new(),
+            busy_keys: HashMap::new(),
             batch: None,
             reading: Arc::default(),
-            quotes: QuoteTurns::default(),
+            quotes: QuoteQueue::default(),
             started_at: Instant::now(),
             is_turn_of_quotes: false,
-            copies: Vec::new(),
+            instances: Vec::new(),
             formula_needs: FormulaNeeds::default(),
         }
     }
@@ -90,21 +90,21 @@ impl ScriptQueue {
         self.batch = Some(batch);
     }
 
-    /// Lets the calls run that have waited for this key. They are older than all others.
+    /// Releases the next call that waits for this key. It goes first, because it is older than the other queued calls.
     pub(super) fn applied(&mut self, key: &Key) {
-        if let Some(held) = self.held.get_mut(key).filter(|held| held.followers > 0) {
-            held.followers -= 1;
+        if let Some(busy) = self.busy_keys.get_mut(key).filter(|busy| busy.followers > 0) {
+            busy.followers -= 1;
             return;
         }
         match key {
             Key::Symbol(symbol) => self.quotes.finished(symbol),
-            Key::Name(_) => match self.held.get_mut(key).and_then(|held| held.waiting.pop_front()) {
-                // One after the other, because each may change a state again.
+            Key::Name(_) => match self.busy_keys.get_mut(key).and_then(|busy| busy.waiting.pop_front()) {
+                // Release only one, because it may change a state too.
                 Some(mut next) => {
                     next.has_key = true;
                     self.ready.push_front(next);
                 }
-                None => drop(self.held.remove(key)),
+                None => drop(self.busy_keys.remove(key)),
             },
         }
     }
@@ -122,7 +122,7 @@ impl ScriptQueue {
     }
 
     pub(super) fn has_calls(&self) -> bool {
-        !self.ready.is_empty() || !self.held.is_empty() || self.batch.is_some()
+        !self.ready.is_empty() || !self.busy_keys.is_empty() || self.batch.is_some()
     }
 
     /// When the next call is due, if there is one.
@@ -136,10 +136,10 @@ impl ScriptQueue {
 
     /// Refuses the clients that have waited too long.
     pub(super) fn refuse_late(&mut self, now: Instant) {
-        if self.lane == Lane::Hooks {
+        if self.thread == ThreadKind::Hooks {
             return;
         }
-        for jobs in std::iter::once(&mut self.ready).chain(self.held.values_mut().map(|held| &mut held.waiting)) {
+        for jobs in std::iter::once(&mut self.ready).chain(self.busy_keys.values_mut().map(|busy| &mut busy.waiting)) {
             if jobs.iter().take_while(|job| job.has_key || job.has_waited_long(now)).any(|job| job.is_late(now)) {
                 let (late, others): (VecDeque<_>, _) =
                     std::mem::take(jobs).into_iter().partition(|job| job.is_late(now));
@@ -149,13 +149,13 @@ impl ScriptQueue {
         }
     }
 
-    pub(super) fn drop_obsolete_copies(&mut self) {
+    pub(super) fn drop_obsolete_instances(&mut self) {
         let running = self.script.running();
-        let is_obsolete = |copy: &mut VersionCopy| !running.versions().any(|it| Arc::ptr_eq(it, &copy.version));
-        self.copies.extract_if(.., is_obsolete).for_each(|copy| copy.version.stats.set_memory(self.lane, 0));
+        let is_obsolete = |entry: &mut VersionInstance| !running.versions().any(|it| Arc::ptr_eq(it, &entry.version));
+        self.instances.extract_if(.., is_obsolete).for_each(|entry| entry.version.stats.set_memory(self.thread, 0));
     }
 
-    /// Runs one call. Returns the figures of its version, if it has reached the script.
+    /// Runs one call. Returns the statistics of its version if the call reached the script.
     pub(super) fn run_next(&mut self, now: Instant) -> Option<Arc<Stats>> {
         if let Some(open) = self.batch.take() {
             return self.continue_batch(open, now);
@@ -163,16 +163,17 @@ impl ScriptQueue {
         let job = self.take(now)?;
         let key = job.key();
         let has_key = job.has_key || matches!(key, Key::Symbol(_));
-        if let Some(held) = self.held.get_mut(&key).filter(|_| !has_key) {
-            held.waiting.push_back(job);
+        if let Some(busy) = self.busy_keys.get_mut(&key).filter(|_| !has_key) {
+            busy.waiting.push_back(job);
             return None;
         }
+
         let version = self.script.version_for(&job.subject);
         let (attempt, stats) = self.run(job, version, now);
         self.charge(&attempt.effects, now);
         let is_changing = self.pass_on(attempt, now);
         match key {
-            Key::Name(_) if is_changing => drop(self.held.entry(key).or_default()),
+            Key::Name(_) if is_changing => drop(self.busy_keys.entry(key).or_default()),
             _ if has_key && !is_changing => self.applied(&key),
             _ => {}
         }
@@ -185,7 +186,8 @@ impl ScriptQueue {
         quote.flatten().map(|call| Job::new(&self.script, call, Caller::Nobody)).or_else(|| self.ready.pop_front())
     }
 
-    /// Adds calls to a batch, until one had to run or the batch is complete.
+    /// Adds calls to a batch until it is complete, or until one call has had to run, so that its CPU time can be
+    /// charged.
     fn continue_batch(&mut self, mut open: OpenBatch, now: Instant) -> Option<Arc<Stats>> {
         while !open.is_full(now) {
             let Some(attempt) = open.batch.waiting.pop_front() else {
@@ -201,11 +203,12 @@ impl ScriptQueue {
             open.add(attempt, now);
         }
         open.close();
-        self.drop_obsolete_copies();
+        self.drop_obsolete_instances();
         None
     }
 
-    /// A call that waits for a call of the batch. Without these, a busy topic or device would get one call into each batch.
+    /// The next call that only waits for a call which is already in the batch. Without adding these, a busy topic or
+    /// device would get just one call into each batch.
     fn next_follower(&mut self, open: &mut OpenBatch, now: Instant) -> Option<Box<Job>> {
         if self.effects_budget.free_at() > Some(now) || !Arc::ptr_eq(&open.batch.running, &self.script.running()) {
             return None;
@@ -213,10 +216,10 @@ impl ScriptQueue {
         loop {
             let key = open.batch.added.get(open.followed)?.job.key();
             open.followed += 1;
-            if let Some(held) = self.held.get_mut(&key)
-                && let Some(job) = held.waiting.pop_front()
+            if let Some(busy) = self.busy_keys.get_mut(&key)
+                && let Some(job) = busy.waiting.pop_front()
             {
-                held.followers += 1;
+                busy.followers += 1;
                 return Some(job);
             }
         }
@@ -235,7 +238,7 @@ impl ScriptQueue {
         stats
     }
 
-    /// Also returns the figures of the version, if the call has reached the script.
+    /// Runs a call, and also returns the statistics of the version if the call reached the script.
     fn run(&mut self, job: Box<Job>, version: Option<Arc<Version>>, now: Instant) -> (Attempt, Option<Arc<Stats>>) {
         let mut stats = None;
         let called = match (&version, job.call.hook()) {
@@ -249,37 +252,45 @@ impl ScriptQueue {
             (Some(_), hook) if !hook.is_guard() => Ok((Answer::Nothing, Effects::default())),
             _ => Err(GuardRefusal::Unavailable),
         };
-        let (verdict, effects) = match called {
+
+        let (result, effects) = match called {
             Ok((answer, effects)) => (Ok(answer), effects),
             Err(refusal) => (Err(refusal), Effects::default()),
         };
         let reads = std::mem::take(&mut self.reading.lock().reads);
-        (Attempt { job, version, verdict, effects, reads }, stats)
+        (Attempt { job, version, result, effects, reads }, stats)
     }
 
     fn call(&mut self, version: &Arc<Version>, job: &Job, now: Instant) -> Result<(Answer, Effects), GuardRefusal> {
-        let index = self.copies.iter().position(|copy| Arc::ptr_eq(&copy.version, version)).unwrap_or_else(|| {
-            self.copies.push(VersionCopy { version: Arc::clone(version), instance: None, pauses: Pauses::default() });
-            self.copies.len() - 1
+        let index = self.instances.iter().position(|entry| Arc::ptr_eq(&entry.version, version)).unwrap_or_else(|| {
+            self.instances.push(VersionInstance {
+                version: Arc::clone(version),
+                instance: None,
+                pauses: Pauses::default(),
+            });
+            self.instances.len() - 1
         });
-        let copy = &mut self.copies[index];
+        let entry = &mut self.instances[index];
         let stats = &version.stats;
         let hook = job.call.hook();
-        if copy.pauses.include(&job.subject, now) {
+
+        if entry.pauses.include(&job.subject, now) {
             stats.count(hook, Outcome::Paused);
-            // A client can pause itself with its data.
-            if copy.pauses.are_for_all(now) || matches!(hook, Hook::Timer | Hook::Derive | Hook::Quote) {
+            // A client can cause its own pause with its data, and that must not roll the version back.
+            if entry.pauses.are_for_all(now) || matches!(hook, Hook::Timer | Hook::Derive | Hook::Quote) {
                 stats.count_against(hook, &job.subject);
             }
             return Err(GuardRefusal::Failed);
         }
-        let called = copy.call(job, &self.reading, self.config.payload_bytes, &self.signed);
-        stats.set_memory(self.lane, copy.instance.as_ref().map_or(0, Instance::memory_bytes));
+
+        let called = entry.call(job, &self.reading, self.config.payload_bytes, &self.signed);
+        stats.set_memory(self.thread, entry.instance.as_ref().map_or(0, Instance::memory_bytes));
         if let Some(reason) = self.formula_needs.missing_sides(&job.call, &called) {
             stats.count(hook, Outcome::Refused);
             stats.set_notice(&reason);
             return Err(GuardRefusal::Failed);
         }
+
         match &called {
             Ok((Answer::Refuse(_), _)) => stats.count(hook, Outcome::Refused),
             Ok(_) => stats.count(hook, Outcome::Ok),
@@ -289,7 +300,7 @@ impl ScriptQueue {
                     stats.count_against(hook, &job.subject);
                 }
                 if let Some(length) =
-                    failure.is_overrun().then(|| copy.pauses.overrun(&job.subject, failure.kind, now)).flatten()
+                    failure.is_overrun().then(|| entry.pauses.overrun(&job.subject, failure.kind, now)).flatten()
                 {
                     stats.pauses_for(length);
                 }
@@ -303,28 +314,30 @@ impl ScriptQueue {
         self.effects_budget.charge(Duration::from_secs_f64(cost / f64::from(self.config.effects_per_second)), 1.0, now);
     }
 
-    /// Hands a call to the task that changes states, and returns `true`. Or answers it, and hands its effects to their task.
+    /// Passes a call to the committer if it needs a batch, and returns `true`. Otherwise answers the call, and queues
+    /// its effects.
     fn pass_on(&self, mut attempt: Attempt, began_at: Instant) -> bool {
         if attempt.needs_batch(began_at) {
             attempt.job.has_key = true;
-            let sent = self.script.commits[self.lane as usize].try_send(attempt);
+            let sent = self.script.commits[self.thread as usize].try_send(attempt);
             return sent.map_err(|unsent| unsent.into_inner().job.give_up()).is_ok();
         }
-        let Attempt { job, version, verdict, effects, .. } = attempt;
-        match (version, verdict) {
+
+        let Attempt { job, version, result, effects, .. } = attempt;
+        match (version, result) {
             (Some(version), Ok(answer)) if !effects.is_empty() || !job.can_answer_anywhere() => {
                 match self.script.effects.try_reserve() {
                     Ok(place) => place.send(Answered::new(job, version, answer, effects.others)),
                     Err(_) => job.give_up(),
                 }
             }
-            (_, verdict) => job.finish(verdict, Release::default()),
+            (_, result) => job.finish(result, Release::default()),
         }
         false
     }
 }
 
-impl VersionCopy {
+impl VersionInstance {
     fn call(
         &mut self,
         job: &Job,
@@ -338,17 +351,17 @@ impl VersionCopy {
         let called = catch_panic(|| {
             let mut instance = match self.instance.take() {
                 Some(instance) => instance,
-                None => compiled.start(Arc::new(reader()), fastrand::u32(..))?.with_signed(signed.clone()),
+                None => compiled.start(Arc::new(reader()), fastrand::u32(..), signed.clone())?,
             };
             let called = instance.call(&decoded(call, compiled.manifest()), job.now_us());
-            self.instance = Some(instance).filter(|instance| !instance.is_spoiled());
+            self.instance = Some(instance).filter(|instance| !instance.needs_restart());
             called
         });
-        match called.unwrap_or_else(|panic| Err(Failure::mistake(compiled.label(), panic)))? {
-            // It would close the sockets of all members.
+        match called.unwrap_or_else(|panic| Err(Failure::in_script(compiled.label(), panic)))? {
+            // Such a large message would overflow the send queues of all members, and close their sockets.
             (Answer::Accept(Some(payload)), _) if payload.bytes().len() > payload_bytes.max(call.bytes()) => {
                 let cause = format_args!("the result has more than {payload_bytes} bytes, half of limits.outbox_bytes");
-                Err(Failure::mistake(compiled.label(), cause))
+                Err(Failure::in_script(compiled.label(), cause))
             }
             called => Ok(called),
         }

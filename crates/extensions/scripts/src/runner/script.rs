@@ -11,35 +11,35 @@ use std::{
 
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
-use tickwire_access::topic_names::CALLS_PREFIX;
-use tickwire_logic::{Compiled, Hook, Manifest, Share, StateReader, VersionId};
+use tickwire_logic::{Compiled, Hook, Manifest, Percentage, StateReader, VersionId};
 use tokio::sync::{mpsc, watch};
 
 use super::{Answered, Attempt, Stats, members::Members};
+use crate::states::INTERNAL_STATE_PREFIX;
 
-/// The number of versions whose figures stay after they have stopped running.
+/// How many versions keep their statistics, including those that no longer run.
 const STATS_MAX: usize = 20;
 
 /// A script. It outlives its versions, and so do its queues.
-pub struct Script {
-    pub name: Arc<str>,
-    running: ArcSwap<Running>,
+pub(crate) struct Script {
+    pub(crate) name: Arc<str>,
+    running: ArcSwap<RunningVersions>,
     /// The revision of `running`, for tasks that wait for a change.
-    pub revision: watch::Sender<i64>,
-    /// The calls that have no verdict yet, for each thread.
+    pub(crate) revision: watch::Sender<i64>,
+    /// The calls that have no result yet, for each thread.
     pub(super) waiting: [Waiting; 2],
     /// `logic.wait`
     pub(super) wait: Duration,
     /// The task that applies effects.
     pub(super) effects: mpsc::Sender<Answered>,
-    /// The tasks that change states, for each thread.
+    /// The committer of each thread.
     pub(super) commits: [mpsc::Sender<Attempt>; 2],
-    /// The topic of the state with its members and the last time of its timer.
+    /// The topic of the script's internal state, which has its member list and the last time of its timer.
     pub(crate) receipts: String,
     /// Whether this node uses that state.
     pub(crate) has_receipts: AtomicBool,
-    pub members: Members,
-    /// The newest one is last.
+    pub(crate) members: Members,
+    /// The statistics of recent versions, the newest last.
     stats: Mutex<Vec<Arc<Stats>>>,
 }
 
@@ -51,29 +51,29 @@ pub(super) struct Waiting {
 
 /// The versions that run. One that this node could not load is `None`, and its guards refuse.
 #[derive(Debug, Default)]
-pub struct Running {
-    pub revision: i64,
-    pub current: Option<Arc<Version>>,
-    pub(crate) trial: Option<(Option<Arc<Version>>, Share)>,
-    /// All versions that should run, with their shares.
-    pub(crate) shares: Vec<(VersionId, Share)>,
+pub(crate) struct RunningVersions {
+    pub(crate) revision: i64,
+    pub(crate) current: Option<Arc<Version>>,
+    pub(crate) canary: Option<(Option<Arc<Version>>, Percentage)>,
+    /// All versions that should run, with their percentages.
+    pub(crate) percentages: Vec<(VersionId, Percentage)>,
 }
 
 /// A version that is ready for calls.
-pub struct Version {
+pub(crate) struct Version {
     pub(crate) compiled: Compiled,
-    pub states: Arc<dyn VersionStates>,
+    pub(crate) states: Arc<dyn VersionStates>,
     pub(crate) stats: Arc<Stats>,
 }
 
 /// The copies of the states that a version lists, by their topics.
-pub trait VersionStates: StateReader {
+pub(crate) trait VersionStates: StateReader {
     /// Whether one of them has changed in this time.
     fn changed_within(&self, time: Duration) -> bool;
 }
 
 impl Script {
-    pub fn new(
+    pub(crate) fn new(
         name: &str,
         wait: Duration,
         effects: mpsc::Sender<Answered>,
@@ -87,18 +87,18 @@ impl Script {
             wait,
             effects,
             commits,
-            receipts: format!("{CALLS_PREFIX}receipts:{name}"),
+            receipts: format!("{INTERNAL_STATE_PREFIX}receipts:{name}"),
             has_receipts: AtomicBool::new(false),
             members: Members::default(),
             stats: Mutex::default(),
         }
     }
 
-    pub(crate) fn running(&self) -> Arc<Running> {
+    pub(crate) fn running(&self) -> Arc<RunningVersions> {
         self.running.load_full()
     }
 
-    pub(super) fn set_running(&self, running: Running) {
+    pub(super) fn set_running(&self, running: RunningVersions) {
         let revision = running.revision;
         self.running.store(Arc::new(running));
         self.revision.send_replace(revision);
@@ -109,13 +109,14 @@ impl Script {
         self.running.load().version_for(&self.name, subject)
     }
 
-    /// Lists the figures of a version as the newest ones. Without `given` ones, they continue if it has run before.
+    /// Moves the statistics of a version to the end of the list, and returns them. `given` replaces any that the
+    /// version already has.
     pub(crate) fn stats_of(&self, id: &VersionId, given: Option<&Arc<Stats>>) -> Arc<Stats> {
         let running = self.running();
         let mut all = self.stats.lock();
         let known = all.iter().position(|stats| stats.id == *id).map(|index| all.remove(index));
         let stats = given.map(Arc::clone).or(known).unwrap_or_else(|| Arc::new(Stats::new(&self.name, id.clone())));
-        let oldest = all.iter().position(|stats| running.share_of(&stats.id).is_none());
+        let oldest = all.iter().position(|stats| running.percentage_of(&stats.id).is_none());
         if let Some(oldest) = oldest.filter(|_| all.len() >= STATS_MAX) {
             all.remove(oldest);
         }
@@ -123,48 +124,48 @@ impl Script {
         stats
     }
 
-    /// The figures of the last versions.
+    /// The statistics of the recent versions.
     pub(crate) fn all_stats(&self) -> Vec<Arc<Stats>> {
         self.stats.lock().clone()
     }
 
-    /// The number of calls without a verdict.
+    /// The number of calls that have no result yet.
     pub(crate) fn waiting_calls(&self) -> usize {
         self.waiting.iter().map(|waiting| waiting.calls.load(std::sync::atomic::Ordering::Relaxed)).sum()
     }
 }
 
-impl Running {
+impl RunningVersions {
     pub(super) fn version_for(&self, script: &str, subject: &str) -> Option<Arc<Version>> {
-        match &self.trial {
-            Some((trial, share)) if share.includes(script, subject) => trial.clone(),
+        match &self.canary {
+            Some((canary, percentage)) if percentage.includes(script, subject) => canary.clone(),
             _ => self.current.clone(),
         }
     }
 
     /// The states that the loaded versions list.
-    pub fn states(&self) -> impl Iterator<Item = &String> {
+    pub(crate) fn states(&self) -> impl Iterator<Item = &String> {
         self.versions().flat_map(|version| &version.manifest().states)
     }
 
     /// Whether a version should run, but this node could not load it.
     pub(crate) fn lacks(&self, id: &VersionId) -> bool {
-        self.share_of(id).is_some() && self.versions().all(|version| version.stats.id != *id)
+        self.percentage_of(id).is_some() && self.versions().all(|version| version.stats.id != *id)
     }
 
     /// The versions that are loaded.
-    pub fn versions(&self) -> impl Iterator<Item = &Arc<Version>> {
-        self.current.iter().chain(self.trial.iter().filter_map(|(trial, _)| trial.as_ref()))
+    pub(crate) fn versions(&self) -> impl Iterator<Item = &Arc<Version>> {
+        self.current.iter().chain(self.canary.iter().filter_map(|(canary, _)| canary.as_ref()))
     }
 
     /// Whether a loaded version has a hook.
-    pub fn has(&self, hook: Hook) -> bool {
+    pub(crate) fn has(&self, hook: Hook) -> bool {
         self.versions().any(|version| version.manifest().has(hook))
     }
 
-    /// The share of a version. `None` if it should not run.
-    pub(crate) fn share_of(&self, id: &VersionId) -> Option<Share> {
-        self.shares.iter().find(|(running, _)| running == id).map(|(_, share)| *share)
+    /// The percentage of subjects that a version handles. `None` if it should not run.
+    pub(crate) fn percentage_of(&self, id: &VersionId) -> Option<Percentage> {
+        self.percentages.iter().find(|(running, _)| running == id).map(|(_, percentage)| *percentage)
     }
 }
 

@@ -1,4 +1,5 @@
-//! The figures of one version on this node, its log lines, and the count that can withdraw it.
+//! The statistics of one version on this node, its throttled log lines, and the failure counts that trigger an
+//! automatic rollback.
 
 use std::{
     sync::{
@@ -9,13 +10,13 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use tickwire_logic::{Hook, HookFailures, VersionId};
+use tickwire_logic::{FailureCount, Hook, VersionId};
 use tickwire_market::Moment;
 use tickwire_runtime::telemetry::Throttle;
 use tickwire_timing::RateLimit;
 use tokio::sync::mpsc;
 
-use super::Lane;
+use super::ThreadKind;
 
 /// The upper bounds of the buckets for the time of calls, in microseconds.
 pub(super) const BOUNDS_US: [u64; 12] = [2, 5, 10, 20, 50, 100, 200, 500, 1_000, 2_000, 5_000, 20_000];
@@ -27,7 +28,7 @@ pub(crate) enum Outcome {
     /// The guard has refused on purpose, or a formula needs a bid or ask that an input lacks.
     Refused,
     Failed,
-    /// It has not run, because the version or its subject pauses.
+    /// It did not run, because the version is paused for everyone or for its subject.
     Paused,
     /// It was refused or dropped, because there was no room or time for it.
     Busy,
@@ -41,9 +42,9 @@ impl Outcome {
     }
 }
 
-/// Asks for the return to the version before.
+/// A request to roll back a failing version.
 #[derive(Debug)]
-pub(crate) struct Withdrawal {
+pub(crate) struct Rollback {
     pub(crate) script: Arc<str>,
     pub(crate) id: VersionId,
     pub(crate) revision: i64,
@@ -57,31 +58,31 @@ pub(crate) struct Stats {
     /// `NAME@VERSION`
     pub(crate) label: String,
     pub(super) calls: [[AtomicU64; Outcome::ALL.len()]; Hook::ALL.len()],
-    /// The last one has no bound.
+    /// The histogram of CPU times. The last bucket has no upper bound.
     pub(super) buckets: [AtomicU64; BOUNDS_US.len() + 1],
     pub(super) took_ns: AtomicU64,
     pub(crate) effects_applied: AtomicU64,
     pub(crate) effects_dropped: AtomicU64,
     pub(crate) conflicts: AtomicU64,
     pub(crate) late_inputs: AtomicU64,
-    pub(crate) withdrawals: AtomicU64,
+    pub(crate) rollbacks: AtomicU64,
     memory: [AtomicUsize; 2],
     paused_until: Mutex<Option<Instant>>,
     last_error: Mutex<Option<String>>,
     watch: Mutex<Option<Watch>>,
     failures_logged: Throttle,
     effects_logged: Throttle,
-    /// The state of the limit for the lines of `log`.
+    /// The state of the rate limit for the effect `log`.
     logged_until: Mutex<Instant>,
 }
 
-/// The time after a version was put into use.
+/// The period after a change of version in which failures can roll it back.
 #[derive(Debug)]
 struct Watch {
     revision: i64,
     until_us: i64,
-    counts: [HookFailures; Hook::ALL.len()],
-    withdrawals: mpsc::Sender<Withdrawal>,
+    counts: [FailureCount; Hook::ALL.len()],
+    rollbacks: mpsc::Sender<Rollback>,
 }
 
 impl Stats {
@@ -97,7 +98,7 @@ impl Stats {
             effects_dropped: AtomicU64::new(0),
             conflicts: AtomicU64::new(0),
             late_inputs: AtomicU64::new(0),
-            withdrawals: AtomicU64::new(0),
+            rollbacks: AtomicU64::new(0),
             memory: Default::default(),
             paused_until: Mutex::default(),
             last_error: Mutex::default(),
@@ -108,12 +109,12 @@ impl Stats {
         }
     }
 
-    /// Counts failures for this revision until a time. `None` ends that.
-    pub(crate) fn watch(&self, revision: i64, until_us: Option<i64>, withdrawals: &mpsc::Sender<Withdrawal>) {
+    /// Counts failures for a rollback of this revision until `until_us`. With `None`, they are not counted.
+    pub(crate) fn watch(&self, revision: i64, until_us: Option<i64>, rollbacks: &mpsc::Sender<Rollback>) {
         let mut watch = self.watch.lock();
         if watch.as_ref().is_none_or(|watch| watch.revision != revision) {
-            let counts = Hook::ALL.map(|hook| HookFailures::new(hook, self.runs_of(hook)));
-            *watch = until_us.map(|until_us| Watch { revision, until_us, counts, withdrawals: withdrawals.clone() });
+            let counts = Hook::ALL.map(|hook| FailureCount::new(hook, self.runs_of(hook)));
+            *watch = until_us.map(|until_us| Watch { revision, until_us, counts, rollbacks: rollbacks.clone() });
         }
     }
 
@@ -127,8 +128,8 @@ impl Stats {
         self.took_ns.fetch_add(u64::try_from(took.as_nanos()).unwrap_or(0), Relaxed);
     }
 
-    pub(super) fn set_memory(&self, lane: Lane, bytes: usize) {
-        self.memory[lane as usize].store(bytes, Relaxed);
+    pub(super) fn set_memory(&self, thread: ThreadKind, bytes: usize) {
+        self.memory[thread as usize].store(bytes, Relaxed);
     }
 
     /// Counts and logs a failed call.
@@ -162,25 +163,25 @@ impl Stats {
         }
     }
 
-    /// Counts a line of `log`, if it fits into the rate.
+    /// Whether the rate limit allows another line from the effect `log`.
     pub(crate) fn may_log(&self, rate: RateLimit) -> bool {
         let mut used_until = self.logged_until.lock();
         rate.take(*used_until, Instant::now(), 1).map(|until| *used_until = until).is_ok()
     }
 
-    /// Counts a failure for the withdrawal.
+    /// Counts a failure towards an automatic rollback, and requests one if there are too many.
     pub(crate) fn count_against(&self, hook: Hook, subject: &Arc<str>) {
         let mut watch = self.watch.lock();
         watch.take_if(|watch| Moment::now().unix_us >= watch.until_us);
-        let Some(Watch { revision, counts, withdrawals, .. }) = &mut *watch else { return };
+        let Some(Watch { revision, counts, rollbacks, .. }) = &mut *watch else { return };
         let count = &mut counts[hook as usize];
         if count.failed(subject, self.runs_of(hook)) {
             let error = self.last_error().unwrap_or_default();
-            let withdrawal =
-                Withdrawal { script: Arc::clone(&self.script), id: self.id.clone(), revision: *revision, error };
+            let rollback =
+                Rollback { script: Arc::clone(&self.script), id: self.id.clone(), revision: *revision, error };
             // If it is lost, or the cluster cannot change the versions now, further failures ask again.
-            let _ = withdrawals.try_send(withdrawal);
-            *count = HookFailures::new(hook, self.runs_of(hook));
+            let _ = rollbacks.try_send(rollback);
+            *count = FailureCount::new(hook, self.runs_of(hook));
         }
     }
 
@@ -210,7 +211,7 @@ impl Stats {
         Outcome::ALL.into_iter().map(|outcome| self.calls_with(outcome)).sum()
     }
 
-    /// The calls of a hook, without those for which the node had no room or time.
+    /// The number of calls of a hook, except those that were dropped because of overload.
     fn runs_of(&self, hook: Hook) -> u64 {
         let outcomes = Outcome::ALL.into_iter().filter(|outcome| *outcome != Outcome::Busy);
         outcomes.map(|outcome| self.calls[hook as usize][outcome as usize].load(Relaxed)).sum()
@@ -228,7 +229,7 @@ impl Stats {
         self.paused_until.lock().is_some_and(|until| Instant::now() < until)
     }
 
-    /// The bound of the bucket that has the 99th percentile of all calls.
+    /// The upper bound of the bucket that contains the 99th percentile.
     pub(crate) fn p99(&self) -> Option<Duration> {
         let counts = self.buckets.each_ref().map(|bucket| bucket.load(Relaxed));
         let wanted = (counts.iter().sum::<u64>() * 99).div_ceil(100).max(1);

@@ -1,4 +1,4 @@
-//! A thread that runs scripts. It shares its processor time between them, so that a slow one delays no other.
+//! A thread that runs scripts. It divides its CPU time fairly between them, so that a slow script delays no other.
 
 use std::{
     sync::{
@@ -8,12 +8,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-use tickwire_config::logic::LogicConfig;
 use tickwire_logic::{Budget, Hook, thread_time};
 use tickwire_market::SignedSymbols;
 use tickwire_runtime::compute::set_nice;
 
-use super::{Lane, Message, QuoteBatch, Script, Scripts, queue::ScriptQueue};
+use super::{Message, QuoteBatch, Runner, Script, ThreadKind, queue::ScriptQueue};
+use crate::settings::LogicConfig;
 
 /// Sockets, quotes and the compute threads come first when the processor is busy.
 const NICE: i32 = 10;
@@ -21,29 +21,30 @@ const NICE: i32 = 10;
 /// How often the thread looks for clients that have waited too long, while any wait.
 const SWEEP: Duration = Duration::from_millis(50);
 
-/// The most messages between two calls. Clients must not keep the thread from working by sending more.
+/// The most messages that are received between two calls, so that a flood of them cannot keep the thread from running
+/// calls.
 const MESSAGES_PER_TURN: usize = 1_024;
 
 pub(super) struct ScriptThread {
-    lane: Lane,
+    thread: ThreadKind,
     config: LogicConfig,
     signed: SignedSymbols,
-    scripts: Weak<Scripts>,
+    runner: Weak<Runner>,
     queues: Vec<ScriptQueue>,
     budget: Budget,
-    /// The processor time of the thread that has been charged.
+    /// The CPU time of the thread that has been charged.
     charged: Duration,
     sweep_at: Instant,
 }
 
 impl ScriptThread {
-    pub(super) fn new(lane: Lane, config: LogicConfig, signed: SignedSymbols, scripts: Weak<Scripts>) -> Self {
+    pub(super) fn new(thread: ThreadKind, config: LogicConfig, signed: SignedSymbols, runner: Weak<Runner>) -> Self {
         let budget = Budget::default();
         Self {
-            lane,
+            thread,
             config,
             signed,
-            scripts,
+            runner,
             queues: Vec::new(),
             budget,
             charged: Duration::ZERO,
@@ -76,9 +77,11 @@ impl ScriptThread {
         }
     }
 
-    /// The queue whose script has used least time, of those that may run now. The error is the time at which to look again.
+    /// Of the queues that may run now, chooses the one whose script has used the least CPU time. If there is none, the
+    /// error says when to look again.
     ///
-    /// A script may run if the thread has time left, or if the script has not used its equal part of that time.
+    /// A script may run if the thread's budget has time left, or if the script has not used up its equal part of that
+    /// budget.
     fn next(&self, now: Instant) -> Result<usize, Option<Instant>> {
         let may_run_at = |queue: &ScriptQueue| {
             let affordable_at = self.budget.free_at().min(queue.budget.free_at());
@@ -92,18 +95,18 @@ impl ScriptThread {
     }
 
     fn call(&mut self, index: usize, now: Instant) {
-        let share = self.config.cpu / 2.0;
-        let own_share = share / self.queues.len() as f64;
+        let fraction = self.config.cpu / 2.0;
+        let own_fraction = fraction / self.queues.len() as f64;
         let queue = &mut self.queues[index];
         let stats = queue.run_next(now);
         let used = thread_time();
         let took = used.saturating_sub(std::mem::replace(&mut self.charged, used));
         let now = Instant::now();
         stats.iter().for_each(|stats| stats.record(took));
-        self.budget.charge(took, share, now);
-        queue.budget.charge(took, own_share, now);
-        // Time that nobody else wanted is not a debt.
-        queue.budget.limit(now + took.div_f64(own_share).max(Duration::from_secs(1)));
+        self.budget.charge(took, fraction, now);
+        queue.budget.charge(took, own_fraction, now);
+        // A script may have used time that no other script wanted. That must not lock it out later.
+        queue.budget.limit(now + took.div_f64(own_fraction).max(Duration::from_secs(1)));
     }
 
     fn receive(&mut self, message: Message) {
@@ -113,24 +116,24 @@ impl ScriptThread {
             Message::Applied(script, key) => self.queue_of(&script).applied(&key),
             Message::Quotes(batch) => self.take_quotes(&batch),
             Message::Changed => {
-                self.queues.iter_mut().for_each(ScriptQueue::drop_obsolete_copies);
+                self.queues.iter_mut().for_each(ScriptQueue::drop_obsolete_instances);
                 self.queues.retain(|queue| queue.has_calls() || queue.script.running().versions().next().is_some());
             }
         }
     }
 
     fn take_quotes(&mut self, batch: &QuoteBatch) {
-        let scripts = self.scripts.upgrade().map(|scripts| scripts.all()).unwrap_or_default();
+        let scripts = self.runner.upgrade().map(|runner| runner.all()).unwrap_or_default();
         for script in scripts.values().filter(|script| script.running().has(Hook::Quote)) {
             self.queue_of(script).offer_quotes(batch);
         }
-        // Merging is the price of not calling a script for each update, so it must not use up the time for calls.
+        // Conflating quotes is the node's work, so it is not charged to the next script that runs.
         self.charged = thread_time();
     }
 
     fn queue_of(&mut self, script: &Arc<Script>) -> &mut ScriptQueue {
         let index = self.queues.iter().position(|queue| Arc::ptr_eq(&queue.script, script)).unwrap_or_else(|| {
-            self.queues.push(ScriptQueue::new(Arc::clone(script), self.lane, self.config, self.signed.clone()));
+            self.queues.push(ScriptQueue::new(Arc::clone(script), self.thread, self.config, self.signed.clone()));
             self.queues.len() - 1
         });
         &mut self.queues[index]

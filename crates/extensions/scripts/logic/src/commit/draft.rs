@@ -1,4 +1,5 @@
-//! The changes of several calls before they are written. Each call sees the changes of the earlier ones.
+//! A draft collects the state changes of several calls before they are written. Each call sees the changes of the
+//! earlier ones.
 
 use std::{
     collections::BTreeMap,
@@ -24,7 +25,7 @@ pub struct Read {
     /// The topic of its state.
     pub topic: String,
     key: String,
-    /// Many waiting calls can have read the same large record, so they keep no copy.
+    /// A hash of the value, because many waiting calls can have read the same large record.
     hash: u64,
 }
 
@@ -51,7 +52,7 @@ pub struct Position {
     pub seq: u64,
 }
 
-/// Changes on top of the copies of a node. All states have their topics as names.
+/// Unwritten changes on top of a node's copies of the states. States are identified by their topics.
 pub struct Draft {
     copies: Arc<dyn StateReader>,
     positions: BTreeMap<String, Position>,
@@ -113,7 +114,8 @@ impl Draft {
         self.effects.change(topic, key.to_owned(), record.map_or(Operation::Drop, Operation::Put));
     }
 
-    /// One step for each changed state. States that were read come first, because a conflict in the first step needs no undo.
+    /// One step for each changed state. States that were read come first, because a conflict in the first step needs no
+    /// undo.
     #[must_use]
     pub fn into_steps(mut self) -> Vec<Step> {
         let mut changes = std::mem::take(&mut self.effects.changes);
@@ -130,7 +132,7 @@ impl Draft {
             let after = result_of(operation, before.as_deref());
             records.push(ChangedRecord { key: key.clone(), before: before.as_deref().map(text_of), after });
         }
-        // A home does not keep the id of a change that does nothing, so its repetition could fail.
+        // A leader does not remember the id of a change that does nothing, so a retry of it could fail.
         if needs_undo && records.iter().all(|record| record.before.is_none() && record.after.is_none()) {
             return None;
         }
@@ -167,7 +169,7 @@ pub struct Step {
     pub topic: String,
     /// The change as `PATCH /v1/state` takes it.
     pub json: String,
-    /// Empty if the draft changes only this state.
+    /// The values for undoing this step. Empty if the draft changes only this state.
     pub(super) records: Vec<ChangedRecord>,
 }
 
@@ -188,7 +190,7 @@ impl Step {
         Write { topic: &self.topic, json: &self.json, id: None }.send(host, since_us).await.map(drop)
     }
 
-    /// Whether the records have the values of this step. A state sorts their fields.
+    /// Whether the copies show the values of this step. They are compared as JSON, because a state sorts the fields.
     pub(super) fn is_shown(&self, copies: &impl StateReader) -> bool {
         let value = |json: &[u8]| serde_json::from_slice::<Value>(json).ok();
         self.records.iter().all(|ChangedRecord { key, after, .. }| {

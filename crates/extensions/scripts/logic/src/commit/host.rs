@@ -1,11 +1,11 @@
-//! The shared states, as the rules need them.
+//! The I/O that the commit protocol needs. A node and the simulator each implement it.
 
 use tickwire_faults::mutated;
 
 use super::CommitMutation;
 use crate::StateReader;
 
-/// A home knows the id of a change for at least this time.
+/// A state's leader remembers the id of a change for at least this long, and so recognizes retries.
 const ID_KEEP_US: i64 = 18_000_000;
 
 /// The shared states of one node, by their topics.
@@ -16,16 +16,17 @@ pub trait StateHost: StateReader {
     /// A number that no node has used.
     fn new_id(&mut self) -> u64;
 
-    /// Repeats a change until its home answers, and returns its position. Afterwards, the copy of this node shows the change or its conflict.
+    /// Retries a change until the state's leader answers, and returns its position. Afterwards, this node's copy shows
+    /// the change, or the one with which it conflicts.
     fn write(&mut self, write: Write<'_>) -> impl Future<Output = Result<u64, CommitError>> + Send;
 
     /// The keys of [`TURNS_STATE`](super::TURNS_STATE).
     fn ticket_keys(&self) -> Vec<String>;
 
-    /// Waits until that state may have changed since the last call.
+    /// Waits until the tickets may have changed since the last call.
     fn tickets_changed(&mut self) -> impl Future<Output = ()> + Send;
 
-    /// Reports the end of changes that a node had left unfinished.
+    /// Reports the outcome of a commit that another task had left unfinished.
     fn recovered(&mut self, ticket: &str, result: Result<(), CommitError>);
 }
 
@@ -59,7 +60,8 @@ pub enum CommitError {
 }
 
 impl Write<'_> {
-    /// Writes a change whose first attempt was not before `since_us`. Much later, a conflict can be the result of that attempt.
+    /// Writes a change that was first attempted at `since_us` or later. Once the leader may have forgotten its id, a
+    /// conflict can be with that first attempt, so the outcome is unknown.
     pub(super) async fn send(self, host: &mut impl StateHost, since_us: i64) -> Result<u64, CommitError> {
         let result = host.write(self).await;
         let is_late = host.now_us() - since_us > ID_KEEP_US && !mutated(CommitMutation::LateConflictTrusted);

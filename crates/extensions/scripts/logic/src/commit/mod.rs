@@ -1,7 +1,10 @@
-//! The rules by which the calls of all nodes change states: each call completely and once, or not at all.
+//! The commit protocol, by which the calls on all nodes change shared states: each call completely and once, or not at
+//! all.
 //!
-//! A node adds its waiting calls to a [`Draft`], and writes one conditional change for each state. For several states, or after conflicts, it first
-//! takes a [`Turn`]. A [`Receipt`] keeps two nodes from making the same call. A [`StateHost`] does the I/O.
+//! A node adds its waiting calls to a [`Draft`], and writes one change for each state, on the condition that the
+//! records which the calls read are unchanged. To change several states, or after conflicts, it first waits for its
+//! [`Turn`], which is a lock on these states. A [`Receipt`] keeps two nodes from making the same call. A [`StateHost`]
+//! does the I/O.
 
 mod draft;
 mod host;
@@ -19,7 +22,6 @@ pub use self::{
 
 tickwire_faults::mutations! {
     /// A deliberate bug in the way that calls change states. The simulator must find each of them.
-    #[non_exhaustive]
     CommitMutation:
 
     /// The result of a call counts although a record has changed since the call has read it.
@@ -30,7 +32,7 @@ tickwire_faults::mutations! {
     PlanAbandoned,
     /// The first state stays changed when the second one refuses.
     NoUndo,
-    /// A conflict counts as a refusal although the home may have forgotten an earlier attempt.
+    /// A conflict counts as a refusal although the leader may have forgotten an earlier attempt.
     LateConflictTrusted,
     /// A call applies although another node has made it.
     ReceiptIgnored,

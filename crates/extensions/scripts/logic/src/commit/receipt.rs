@@ -1,4 +1,5 @@
-//! Records that change together with the states of a call. With them, any node can make a call that another one owes, and it applies once.
+//! A receipt is a record that is written atomically with the state changes of a call, and shows that the call was made.
+//! So another node can take over `leave` and `timer` after a crash, and each call still applies only once.
 
 use std::sync::Arc;
 

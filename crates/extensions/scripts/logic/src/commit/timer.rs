@@ -11,7 +11,8 @@ use crate::Manifest;
 /// The key of the record with the interval and the last time.
 pub const TIMER_KEY: &str = "timer";
 
-/// Shorter intervals leave no time to record each call in the cluster.
+/// The shortest interval for which each call gets a receipt. Writing one in the cluster takes too long for faster
+/// timers.
 const RECORDED_MIN_US: i64 = 1_000_000;
 
 /// Missed times are made up for this long. That covers a failover, and a restart of all nodes.
@@ -46,7 +47,7 @@ impl Timer {
         self.every_us >= RECORDED_MIN_US
     }
 
-    /// The record which says that no call is owed up to this time.
+    /// The record which says that all calls up to this time are done or skipped.
     #[must_use]
     pub fn record(self, last_us: i64) -> Box<RawValue> {
         to_raw_value(&[self.every_us, last_us]).expect("numbers are JSON")

@@ -1,7 +1,8 @@
 //! A fair lock on states, with a write-ahead log. Both are records of an internal state.
 //!
-//! A node adds a [`Ticket`], and waits for the earlier tickets with one of its states. Before it changes several states, it writes all changes into its
-//! ticket. If the node is lost, another one repeats them with the same ids. Each change of a ticket is conditional, so only its last owner can make it.
+//! A node adds a [`Ticket`], and waits for the earlier tickets with one of its states. Before it changes several
+//! states, it writes all changes into its ticket. If the node is lost, another one repeats them with the same ids. Each
+//! change of a ticket is conditional, so only its last owner can make it.
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -17,7 +18,8 @@ pub const TURNS_STATE: &str = "\u{1}\u{1}logic:turns";
 pub struct Ticket {
     node: String,
     topics: Vec<String>,
-    /// Whether other nodes must take turns too. A ticket that only obeys another one does not bind them, or the queue would never end.
+    /// Whether other nodes must take turns too. This is false for a ticket that was only added because of another one,
+    /// or else the nodes would never stop taking turns.
     is_binding: bool,
     plan: Option<Plan>,
 }
@@ -57,7 +59,8 @@ pub struct Turn {
 }
 
 impl Turn {
-    /// The queue, as this node knows it. A plan has changed the position of its ticket, which still is the first one.
+    /// The queue, as this node knows it. Tickets with a plan come first: writing the plan gave them a newer position,
+    /// but they already had their turn.
     fn all(host: &impl StateHost) -> Vec<Self> {
         let read = |key: String| {
             let record = host.read(TURNS_STATE, &key);
@@ -154,7 +157,8 @@ impl Turn {
             let write = Write { topic: &step.topic, json: &step.json, id: Some(plan.id_of(index, 0)) };
             match write.send(host, plan.at_us).await {
                 Ok(seq) => positions.push(seq),
-                // The home has forgotten the id. No other call can have written these values while the ticket is ours.
+                // The leader has forgotten the id, but the step was applied: no other call can have written these
+                // values during our turn.
                 Err(CommitError::Unknown) if index + 1 < plan.steps.len() && step.is_shown(host) => {
                     self.save(host).await.map_err(|_| CommitError::Unknown)?;
                 }
@@ -167,7 +171,8 @@ impl Turn {
         Ok(())
     }
 
-    /// The ticket gets the decision first, so that no other node applies the refused step later.
+    /// Undoes a plan. The decision is written to the ticket first, so that no other node applies the refused step
+    /// later.
     async fn abort(&mut self, host: &mut impl StateHost, plan: Plan) -> Result<(), CommitError> {
         self.ticket.plan = Some(plan.clone());
         self.save(host).await.map_err(|_| CommitError::Unknown)?;
@@ -181,7 +186,7 @@ impl Plan {
         (step as u128) << 96 | (part as u128) << 64 | u128::from(self.id)
     }
 
-    /// Restores the records of the applied steps, unless a server has changed them since.
+    /// Restores the records of the applied steps, unless a backend has changed them since.
     async fn take_back(&self, host: &mut impl StateHost) -> Result<(), CommitError> {
         let positions = self.undo.as_deref().filter(|_| !mutated(CommitMutation::NoUndo)).unwrap_or_default();
         let mut result = Ok(());

@@ -17,16 +17,16 @@ use crate::{
     scope::{LOG_BYTES_MAX, OUTPUT_BYTES_MAX},
 };
 
-/// Stopping the clock costs about as much as converting a string of this size.
+/// Shorter strings are converted in the script's own time, because stopping its clock would cost more than that.
 const SHORT_STRING_BYTES: usize = 1_024;
 
-/// The form that the receiver of a value takes.
+/// The representation that the receiver of a value accepts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Form {
     Json,
     /// A buffer, and a string that is not UTF-8, stay bytes.
     JsonOrBytes,
-    /// Every value has a form there.
+    /// For the log, which accepts every value.
     Log,
 }
 
@@ -130,7 +130,8 @@ impl<'a> Encoder<'a> {
         Ok(())
     }
 
-    /// Most scripts have invalid text only after they have cut a character in two, and it is replaced. A script for bytes would lose its data.
+    /// Invalid UTF-8 is usually a character that was cut in two, and is replaced. With `payloads = "bytes"`, replacing
+    /// it would lose data, so it is an error.
     fn write_text(&mut self, bytes: &[u8]) -> mlua::Result<()> {
         match std::str::from_utf8(bytes) {
             Ok(text) => json::write(&mut self.out, text),

@@ -10,7 +10,7 @@ use crate::QuoteValue;
 /// Fewer inputs are converted for each call.
 const INPUTS_MIN: usize = 8;
 
-/// The most inputs that one copy of a script keeps.
+/// The most inputs that one instance of a script keeps.
 const KEPT_MAX: usize = 8_192;
 
 /// The memory of a table with eight decimals, rounded up.
@@ -68,7 +68,8 @@ impl KeptInputs {
     }
 }
 
-/// The metatable of an input without bid and ask. Reading them fails, because `nil` would silently drop out of a list or a result.
+/// The metatable of an input without bid and ask. Reading them fails, because `nil` would silently drop out of a list
+/// or a result.
 pub(super) fn absent_sides(lua: &Lua) -> mlua::Result<Table> {
     let index = lua.create_function(|_, (_, key): (Value, Value)| match key {
         Value::String(key) if matches!(&*key.as_bytes(), b"bid" | b"ask") => {
@@ -81,7 +82,7 @@ pub(super) fn absent_sides(lua: &Lua) -> mlua::Result<Table> {
     Ok(metatable)
 }
 
-/// `1.10` equals `1.1`, but gives other results.
+/// The number of decimal places of each value. `1.10` equals `1.1`, but gives other results.
 fn scales(quote: &QuoteValue) -> impl Eq + use<> {
     [quote.bid, quote.ask, quote.bid_size, quote.ask_size, quote.last, quote.last_size].map(|it| it.map(Decimal::scale))
 }

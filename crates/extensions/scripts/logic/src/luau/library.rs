@@ -16,7 +16,7 @@ use super::{
     values::Values,
 };
 
-/// How the places in the prelude begin in the messages of errors.
+/// The prefix of source locations in the prelude, as error messages show them.
 pub(super) const PRELUDE_NAME: &str = "prelude:";
 
 static PRELUDE: LazyLock<Vec<u8>> =
@@ -25,7 +25,7 @@ static PRELUDE: LazyLock<Vec<u8>> =
 /// No effect but `log` has more arguments.
 const ARGUMENTS_MAX: usize = 3;
 
-/// They load code or reach the variables of other functions.
+/// Globals that are removed, because they load code or reach the variables of other functions.
 const REMOVED: [&str; 8] =
     ["require", "loadstring", "getfenv", "setfenv", "collectgarbage", "newproxy", "gcinfo", "_G"];
 

@@ -175,7 +175,8 @@ impl LuauMachine {
         self.values.scope.borrow().limits.memory_bytes.saturating_add(self.kept_inputs.borrow().bytes())
     }
 
-    /// Makes room for the work of the node.
+    /// Raises the memory limit while the node converts arguments and results, which do not count as the script's
+    /// memory.
     fn lift_memory_limit(&self) {
         let of_arguments = self.values.scope.borrow().limits.memory_bytes.saturating_mul(ARGUMENTS_MEMORY_FACTOR);
         self.set_memory_limit(self.own_limit().saturating_add(of_arguments));
@@ -185,8 +186,8 @@ impl LuauMachine {
         self.lua.set_memory_limit(bytes).expect("the start has set a limit in the same way");
     }
 
-    /// Luau lets its memory double before it collects, and does not collect when it reaches the limit. Arguments that the script has kept are its
-    /// own memory from here on.
+    /// Luau lets its memory double before it collects, and does not collect when it reaches the limit. Arguments that
+    /// the script has kept are its own memory from here on.
     fn collect_near_limit(&mut self) -> Result<(), Failure> {
         let limit = self.own_limit();
         let used = self.lua.used_memory();

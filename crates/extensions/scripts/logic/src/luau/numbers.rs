@@ -18,7 +18,8 @@ pub(super) fn is_large(json: &str) -> bool {
         && digits.parse::<u64>().ok().is_none_or(|whole| whole > EXACT_MAX)
 }
 
-/// The large numbers that a call has got as floats, by the bits of these. `None` if several have the same float.
+/// The digits of the large numbers that a call received as floats, by the bits of the float. `None` if several numbers
+/// round to the same float.
 #[derive(Default)]
 pub(super) struct RoundedNumbers(HashMap<u64, Option<Box<str>>>);
 

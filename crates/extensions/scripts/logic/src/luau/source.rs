@@ -12,7 +12,8 @@ use crate::{
     scope::Scope,
 };
 
-/// The compiler recurses once for each link of a chain such as `a.b.c`, and chains in brackets add up. So its stack grows with the file.
+/// The compiler recurses once for each link of a chain such as `a.b.c`, and chains in brackets add up. So its stack
+/// grows with the file.
 const STACK_BYTES_PER_BYTE: usize = 512;
 
 /// A script as bytecode that this process has compiled. Luau trusts bytecode, so none is taken from outside.
@@ -24,7 +25,7 @@ pub(crate) struct LuauCode {
 
 impl LuauCode {
     pub(crate) fn compile(label: &str, file: &[u8]) -> Result<Self, Failure> {
-        let source = text_of(file).map_err(|cause| Failure::mistake(label, cause))?;
+        let source = text_of(file).map_err(|cause| Failure::in_script(label, cause))?;
         let bytecode = bytecode_of(&source).map_err(|message| {
             Failure::new(FailureKind::Error, format_args!("{label}:{}", message.trim_start_matches(':')))
         })?;

@@ -1,7 +1,7 @@
 //! Converts JSON to the values of Luau.
 //!
-//! Objects and lists become ordinary tables. During a call, each of them remembers its JSON. So members that the script has not changed keep their
-//! order and their text, such as `1.10`, and `null` stays what it was.
+//! Objects and lists become ordinary tables. During a call, each of them remembers its JSON. So members that the script
+//! has not changed keep their order and their text, such as `1.10`, and `null` stays what it was.
 
 use std::{
     cell::{OnceCell, RefCell},
@@ -26,7 +26,7 @@ use crate::{
 /// The deepest nesting. It also ends a table that contains itself.
 const DEPTH_MAX: usize = 128;
 
-/// Stopping the clock costs about as much as converting a record of this size.
+/// Smaller records are converted in the script's own time, because stopping its clock would cost more than that.
 const SMALL_RECORD_BYTES: usize = 128;
 
 /// What a member with the value `null` becomes. In a list, it is always `json.null`.
@@ -40,7 +40,8 @@ pub(super) enum Nulls {
 pub(super) struct Values {
     pub(super) scope: RefCell<Scope>,
     origins: RefCell<HashMap<*const c_void, (Bytes, Nulls)>>,
-    /// A list of these tables, so that no other one gets the address of one. A handle for each would take memory that Luau never frees.
+    /// Keeps these tables alive, so that no other table reuses the address of one. A separate handle for each would
+    /// take memory that Luau never frees.
     alive: RefCell<Option<Table>>,
     lists: OnceCell<ListMarks>,
     pub(super) rounded: RefCell<RoundedNumbers>,
@@ -141,7 +142,8 @@ impl Values {
         if json.len() > SMALL_RECORD_BYTES { self.uncharged(decode) } else { decode() }
     }
 
-    /// The same for JSON that the script has made. Its copy is outside of the script's memory, so it counts as a result.
+    /// The same for JSON that the script has made. Its copy is outside of the script's memory, so it counts as a
+    /// result.
     pub(super) fn decode_copy(&self, lua: &Lua, json: &Bytes) -> mlua::Result<Value> {
         self.scope.borrow_mut().count_bytes(json.len()).map_err(Error::runtime)?;
         self.decode(lua, json, Nulls::Nil)

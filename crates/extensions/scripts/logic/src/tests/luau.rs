@@ -79,7 +79,7 @@ fn script_reaches_nothing_outside() {
 }
 
 #[test]
-fn mistakes_in_a_file_are_refused_with_their_cause() {
+fn in_scripts_in_a_file_are_refused_with_their_cause() {
     let bytecode = mlua::chunk::Compiler::new().compile("return {}").unwrap();
     assert!(refusal(bytecode).contains("bytecode is not accepted"));
     let derive = |from| {
@@ -119,7 +119,7 @@ fn recording_drives_quotes_computed_symbols_and_the_timer() {
         "return {symbols = {'TWICE'}, quote = function(q, before) log(q.bid, q.high, q.n, before and before.bid) end,
         every = '1s', timer = function(now) log(now) end,
         derive = {TWICE = {from = {'A'}, value = function(a) return {bid = a.bid * 2, ask = a.ask * 2} end}}}";
-    let mut runner = Runner::new(compile(script.as_bytes(), PATIENT).unwrap());
+    let mut runner = TestRunner::new(compile(script.as_bytes(), PATIENT).unwrap(), SignedSymbols::default());
     let mut lines = Vec::new();
     for (ms, bid) in [(850, 1), (860, 9), (870, 2), (1_500, 3)] {
         let json = format!(r#"{{"symbol":"A","bid":{bid},"ask":10,"ts":{}}}"#, 1_700_000_000_000_000_i64 + ms * 1_000);

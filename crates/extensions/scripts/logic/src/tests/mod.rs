@@ -6,7 +6,9 @@ mod wasm;
 
 use std::time::Duration;
 
-use crate::{Compiled, Failure, Limits, Runner, STACK_BYTES};
+use tickwire_quotes::SignedSymbols;
+
+use crate::{Compiled, Failure, Limits, STACK_BYTES, TestRunner};
 
 /// Enough time for a build without optimisations.
 const PATIENT: Limits = Limits { call_time: Duration::from_secs(1), memory_bytes: 4 << 20 };
@@ -36,7 +38,7 @@ fn refusal(file: impl AsRef<[u8]>) -> String {
 fn run(file: impl AsRef<[u8]>, limits: Limits, lines: &[&str]) -> Vec<String> {
     let script = compile(file.as_ref(), limits).unwrap();
     on_large_stack(|| {
-        let mut runner = Runner::new(script);
+        let mut runner = TestRunner::new(script, SignedSymbols::default());
         lines.iter().filter_map(|line| runner.line(line).unwrap()).collect()
     })
 }

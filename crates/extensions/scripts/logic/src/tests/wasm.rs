@@ -4,7 +4,8 @@ use super::*;
 
 const DESCRIPTION: &str = r#"{"hooks":["message"],"states":["s"]}"#;
 
-/// A module that describes itself, and runs `body` for other calls. `result` is at the address 1,000, and `$result` returns it.
+/// A module that describes itself, and runs `body` for other calls. `result` is at the address 1,000, and `$result`
+/// returns it.
 fn module(extra: &str, body: &str, result: &str) -> Vec<u8> {
     described_module(DESCRIPTION, extra, body, result)
 }

@@ -4,7 +4,7 @@ use tickwire_quotes::{LastTrade, Sides, Source, Symbol};
 
 use crate::QuoteValue;
 
-/// The reason for a computation. Of several reasons, the last one here counts.
+/// The reason for a computation. If there are several, the variant that is listed last wins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub enum ChangeCause {
     /// An input has become stale or live. The script is not called.
@@ -94,6 +94,7 @@ impl InputValue {
         quote.low = quote.high;
         quote.seq = quote.seq.max(change.seq);
         provenance.source = change.source;
+
         // Trades do not keep a bid and ask live.
         let is_renewed = change.sides.is_some() || quote.bid.or(quote.ask).is_none();
         if is_renewed {
@@ -101,6 +102,7 @@ impl InputValue {
             quote.seq = change.seq;
             provenance.oldest_us = change.accepted_us;
         }
+
         let time_us = change.ts.unwrap_or(change.accepted_us);
         if is_renewed || time_us > provenance.time_us {
             provenance.time_us = time_us;

@@ -1,4 +1,4 @@
-//! Brings computed quotes to the owners of their symbols.
+//! Publishes computed quotes to the owners of their symbols.
 
 use std::{
     sync::{Arc, atomic::Ordering::Relaxed},
@@ -10,14 +10,15 @@ use tickwire_market::{ComputedKind, ComputedTerms, InputAge, Market, Moment, Pub
 
 use crate::runner::Stats;
 
-/// How long quotes are offered again. The cluster replaces a lost owner within this time.
+/// How long rejected quotes are retried. The cluster replaces a lost owner within this time.
 const RETRY_TIME: Duration = Duration::from_secs(30);
 
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 pub(super) struct ComputedPublisher {
     market: Market,
-    /// The mark of the last quote. The name is new for each publisher, because `pseq` begins again.
+    /// The publisher's name and the `pseq` of the last quote. Each publisher has a new name, because `pseq` starts
+    /// again from 0.
     mark: PublisherMark,
 }
 
@@ -27,7 +28,7 @@ impl ComputedPublisher {
         Self { market, mark: PublisherMark { publisher, pseq: 0 } }
     }
 
-    /// Publishes quotes of one symbol. Its next quotes must wait for the result.
+    /// Publishes quotes of one symbol. Await the result before publishing further quotes of that symbol.
     pub(super) fn publish(
         &mut self,
         quotes: Vec<ComputedQuote>,

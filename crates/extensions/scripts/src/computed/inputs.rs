@@ -1,4 +1,5 @@
-//! Follows the tickers and trades from which symbols are computed. Unlike a client's stream, it merges no updates.
+//! Follows the tickers and trades from which symbols are computed. Unlike a client's stream, it never conflates
+//! updates.
 
 use std::{
     collections::BTreeSet,
@@ -15,9 +16,9 @@ use futures_util::{
     stream::FuturesUnordered,
 };
 use hashbrown::HashMap;
-use tickwire_devices::messages::Devices;
 use tickwire_logic::{Computation, InputChange, InputFollower};
 use tickwire_market::{Moment, Symbol, TICKER_PREFIX, symbol_of_internal_topic, trade_batch_prices, trade_batch_topic};
+use tickwire_node::Core;
 use tickwire_pubsub::{Broadcast, Class, Role, Sink, SinkId, Subscription};
 use tickwire_runtime::{metrics, metrics::Counted};
 use tickwire_topics::reading::{Form, Opened, ReadParams};
@@ -25,14 +26,14 @@ use tokio::sync::{Semaphore, mpsc};
 
 use super::count_skipped;
 
-/// The messages that can wait. Further ones are dropped, and all inputs are read again.
+/// The most messages that can be queued. Beyond that, messages are dropped, and all inputs are read again.
 const MESSAGES_MAX: usize = 131_072;
 
-/// The snapshots that are requested at a time.
+/// The most snapshots that are requested at the same time.
 const READS_MAX: usize = 256;
 
 pub(super) struct Inputs {
-    devices: Arc<Devices>,
+    core: Arc<Core>,
     inbox: Arc<Inbox>,
     sink: SinkId,
     messages: mpsc::Receiver<Arc<Broadcast>>,
@@ -57,7 +58,7 @@ struct FollowedInput {
 /// An input whose snapshot is being read.
 struct Loading {
     abort: AbortHandle,
-    /// They have arrived before the snapshot, and must follow it.
+    /// Messages that arrived before the snapshot, and must be applied after it.
     messages: Vec<Arc<Broadcast>>,
 }
 
@@ -76,12 +77,12 @@ impl Sink for Inbox {
 }
 
 impl Inputs {
-    pub(super) fn new(devices: &Arc<Devices>) -> Self {
+    pub(super) fn new(core: &Arc<Core>) -> Self {
         let (sender, messages) = mpsc::channel(MESSAGES_MAX);
         let inbox = Arc::new(Inbox { sender, has_overflowed: AtomicBool::new(false) });
         Self {
-            devices: Arc::clone(devices),
-            sink: devices.core.pubsub.attach(Arc::<Inbox>::clone(&inbox)),
+            core: Arc::clone(core),
+            sink: core.pubsub.attach(Arc::<Inbox>::clone(&inbox)),
             inbox,
             messages,
             followed: HashMap::new(),
@@ -94,7 +95,7 @@ impl Inputs {
         }
     }
 
-    /// The time of the computation.
+    /// The current time on the computation's monotonic clock.
     pub(super) fn now(&self) -> Moment {
         self.at(Instant::now())
     }
@@ -111,12 +112,13 @@ impl Inputs {
             unused.abort.abort();
             self.early_messages -= unused.messages.len();
         }
+
         for symbol in &new {
             let topics = [symbol.ticker_topic(), trade_batch_topic(symbol)];
             let input = FollowedInput {
                 symbol: symbol.clone(),
                 follower: InputFollower::default(),
-                _subscriptions: topics.map(|topic| self.devices.core.pubsub.subscribe(&topic, self.sink)),
+                _subscriptions: topics.map(|topic| self.core.pubsub.subscribe(&topic, self.sink)),
             };
             self.followed.insert(symbol.clone(), input);
         }
@@ -134,12 +136,12 @@ impl Inputs {
 
     /// A symbol that the market does not accept has no first value.
     fn read_snapshot(&self, symbol: Symbol) -> BoxFuture<'static, Opened> {
-        let devices = Arc::clone(&self.devices);
+        let core = Arc::clone(&self.core);
         let read_slots = Arc::clone(&self.read_slots);
         Box::pin(async move {
             let _slot = read_slots.acquire().await;
-            let permit = devices.core.catalog.permit_ticker(&symbol);
-            let opening = permit.open(&devices.settings(), Form::Stream, ReadParams::default(), &|| Box::new(|| ()));
+            let permit = core.catalog.permit_ticker(&symbol);
+            let opening = permit.open(&core.settings.load(), Form::Stream, ReadParams::default(), &|| Box::new(|| ()));
             opening.wait().await.unwrap_or_default()
         })
     }
@@ -149,9 +151,9 @@ impl Inputs {
         let read = self.read_snapshot(symbol);
         let start = self.start;
         Box::pin(async move {
-            let Opened { first, floor, .. } = read.await;
+            let Opened { first, position, .. } = read.await;
             let now_us = start.after(start.instant.elapsed()).unix_us;
-            InputFollower::default().ticker(Role::Snapshot, floor.unwrap_or_default(), &first?, now_us)
+            InputFollower::default().ticker(Role::Snapshot, position.unwrap_or_default(), &first?, now_us)
         })
     }
 
@@ -167,7 +169,7 @@ impl Inputs {
         }
     }
 
-    /// Gives the computation the messages that wait now.
+    /// Gives the computation all queued messages.
     pub(super) async fn receive_waiting(&mut self, computation: &mut Computation) {
         for _ in 0..self.messages.len() {
             let Some(message) = self.messages.recv().await else { break };
@@ -181,15 +183,16 @@ impl Inputs {
     fn receive_snapshot(
         &mut self,
         symbol: &Symbol,
-        Opened { first, floor, .. }: Opened,
+        Opened { first, position, .. }: Opened,
         computation: &mut Computation,
     ) {
         let Some(Loading { messages, .. }) = self.loading.remove(symbol) else { return };
         let now_us = self.now().unix_us;
         if let Some((input, json)) = self.followed.get_mut(symbol).zip(first) {
-            let change = input.follower.ticker(Role::Snapshot, floor.unwrap_or_default(), &json, now_us);
+            let change = input.follower.ticker(Role::Snapshot, position.unwrap_or_default(), &json, now_us);
             input.pass_on(change, computation, now_us);
         }
+
         self.early_messages -= messages.len();
         for message in messages {
             self.receive(&message, computation);
@@ -202,12 +205,14 @@ impl Inputs {
         let now_us = self.now().unix_us;
         let accepted_us = self.at(message.accepted_at).unix_us;
         let payload = message.payload.bytes();
+
         let ticker = message.topic.strip_prefix(TICKER_PREFIX);
         let input = match ticker {
             Some(name) => self.followed.get_mut(name),
             None => symbol_of_internal_topic(&message.topic).and_then(|it| self.followed.get_mut(&it)),
         };
         let Some(input) = input else { return };
+
         match self.loading.get_mut(&input.symbol) {
             Some(_) if self.early_messages >= MESSAGES_MAX => self.inbox.has_overflowed.store(true, Relaxed),
             Some(loading) => {
@@ -226,7 +231,7 @@ impl Inputs {
         }
     }
 
-    /// Gives the computation the last prices that no trade has brought.
+    /// Gives the computation the last prices that changed without a new trade, as after a cancellation.
     pub(super) fn reconcile(&mut self, computation: &mut Computation) {
         let now_us = self.now().unix_us;
         for input in self.followed.values_mut() {
@@ -251,6 +256,6 @@ impl FollowedInput {
 impl Drop for Inputs {
     fn drop(&mut self) {
         self.followed.clear();
-        self.devices.core.pubsub.detach(self.sink);
+        self.core.pubsub.detach(self.sink);
     }
 }

@@ -40,14 +40,14 @@ pub(super) struct StepId {
 
 #[derive(Debug)]
 pub(super) struct Formula {
-    /// How its answers are read.
+    /// Decodes the quotes that the formula returns.
     names: FieldNames,
     inputs: Vec<Arc<InputValue>>,
     value: InputValue,
     /// Whether the value belongs to the present inputs. If not, other formulas must not use it.
     is_valid: bool,
     newest: Option<Quote>,
-    /// Whether it has asked for its published value while it could not be called.
+    /// Whether it has requested its published value because a missing input kept it from being called.
     pub(super) was_blocked: bool,
     pub(super) was_called: bool,
     /// The steps whose calls have no answers yet.
@@ -83,7 +83,8 @@ impl Formula {
         &self.value.quote.symbol
     }
 
-    /// Says which input keeps the symbol from being computed. An input that `has_error` is reported already.
+    /// Says which input keeps the symbol from being computed. Inputs for which `has_error` holds are reported
+    /// elsewhere.
     pub(super) fn obstacle(&self, has_error: impl Fn(&Symbol) -> bool) -> Option<String> {
         let mut absent = self.inputs.iter().filter(|input| !input.has_price()).map(|input| &input.quote.symbol);
         let input = absent.find(|input| !has_error(input))?;
@@ -117,7 +118,8 @@ impl Formula {
         calls
     }
 
-    /// Begins with a published value, unless another node has computed it from later inputs than the first call has.
+    /// Starts from the value that clients already see, unless another node computed that from newer inputs than the
+    /// first call has.
     pub(super) fn seed(&mut self, published: &InputChange) {
         let first = self.planned.iter().find_map(|step| step.inputs);
         if first.is_some_and(|inputs| published.ts.unwrap_or(published.accepted_us) <= inputs.time_us) {
@@ -182,11 +184,11 @@ impl Formula {
     fn to_publish(&self, step: StepId, cause: ChangeCause) -> Option<ComputedQuote> {
         let Provenance { oldest_us, is_stale, .. } = self.value.provenance;
         let is_old = oldest_us <= step.stale_until_us;
-        // The owner knows the age already. An owner up to 0.4.0 would take the quote for a live one.
+        // The owner already reports the symbol as stale because of its age.
         if cause == ChangeCause::Status && is_old {
             return None;
         }
-        // The backlog of a broker is stale, but has bars.
+        // Quotes from the backlog of a message broker are stale, but still count in bars.
         let has_bar = !is_old && (cause == ChangeCause::Update || !is_stale);
         Some(ComputedQuote { quote: self.newest.clone()?, cause, oldest_us, is_stale, has_bar })
     }

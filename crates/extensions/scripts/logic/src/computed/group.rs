@@ -1,4 +1,5 @@
-//! Computes formulas that depend on each other. They share one timeline, so none of them combines values of different steps.
+//! Computes formulas that depend on each other. They share one timeline, so none of them combines values of different
+//! steps.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -13,7 +14,7 @@ use super::{
 };
 use crate::Answer;
 
-/// The most steps that are computed together. The calls of a formula then need one trip to the thread of the scripts.
+/// The most steps that are computed together. A formula's calls for all of them go to the script's thread at once.
 const STEPS_MAX: usize = 128;
 
 /// The most arguments in the calls of these steps.
@@ -75,7 +76,8 @@ impl Group {
         }
     }
 
-    /// When it has work. A status waits for the next step, because `ok` belongs to the update before it.
+    /// When the group next has work. A change of status waits for the next step, because `ok` refers to the update
+    /// before it.
     pub(super) fn due_us(&self) -> Option<i64> {
         if self.needs_snapshot || !self.pending.is_empty() {
             return Some(i64::MIN);
@@ -97,6 +99,7 @@ impl Group {
         let (index, values) = self.pending.pop_first()?;
         self.called = Some(index);
         let formula = &mut self.formulas[index];
+
         let was_called = formula.was_called;
         let calls = formula.plan(values);
         let is_newly_blocked = !formula.was_called
@@ -104,6 +107,7 @@ impl Group {
             && self.inputs.iter().any(|input| is_absent(&input.quote.symbol));
         formula.was_blocked |= is_newly_blocked;
         let needs_seed = is_newly_blocked || (formula.was_called && !was_called);
+
         let late_changes = std::mem::take(&mut formula.late_changes);
         Some(FormulaCalls { group: id, symbol: formula.symbol().clone(), calls, late_changes, needs_seed })
     }
@@ -114,12 +118,14 @@ impl Group {
             return (0..self.inputs.len())
                 .for_each(|input| self.pass_input(input, id(0, now_us), ChangeCause::Snapshot));
         }
+
         let steps: Vec<_> = std::iter::from_fn(|| self.timeline.take(now_us)).take(self.steps_max).collect();
         let first = id(0, steps.first().map_or(now_us, |step| step.times.arrived_us));
         for (input, is_stale) in std::mem::take(&mut self.statuses) {
             self.inputs[input].provenance.is_stale = is_stale;
             self.pass_input(input, first, ChangeCause::Status);
         }
+
         for (number, step) in steps.iter().enumerate() {
             for (input, change) in &step.changes {
                 self.inputs[*input].apply(change);

@@ -1,7 +1,7 @@
 //! Puts the changes of several inputs into the order of their times.
 //!
-//! Shards and owners deliver the symbols of one request one after the other. In that order, a formula would combine prices of different moments. So
-//! each change waits briefly for earlier ones.
+//! Shards and owners deliver the symbols of one request one after the other. In that order, a formula would combine
+//! prices of different moments. So each change waits briefly for earlier ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +12,8 @@ use super::InputChange;
 /// Changes without a time count as simultaneous if they are accepted within this time.
 const SIMULTANEOUS_US: u64 = 1_000;
 
-/// Up to so many inputs, merging keeps the steps in which one of them has its high or low. With more, it would save too few calls.
+/// Up to so many inputs, merging keeps the steps in which one of them has its high or low. With more, it would save too
+/// few calls.
 const PEAK_INPUTS_MAX: usize = 8;
 
 /// The time, and the number among the changes of one input at that time.
@@ -39,11 +40,11 @@ pub(super) struct StepTimes {
 pub(super) struct Timeline {
     steps: BTreeMap<Place, Step>,
     due: BTreeSet<(i64, Place)>,
-    /// The place of the newest waiting change of each part of each input.
+    /// For each input, the places of the newest waiting changes to its bid and ask, and to its last price.
     newest: Vec<[Option<Place>; 2]>,
     /// The time of the change of each input that was taken last.
     taken_us: Vec<i64>,
-    /// The time that changes without one have got last.
+    /// The time that was last assigned to a change without its own.
     untimed_us: i64,
     changes: usize,
 }
@@ -129,7 +130,7 @@ impl Timeline {
         self.merge(steps)
     }
 
-    /// Each step that stays takes the changes before it. So its prices are still those of one moment.
+    /// Each remaining step absorbs the changes before it, so its prices are still those of one moment.
     fn merge(&mut self, steps: Vec<(Place, Step)>) -> usize {
         let Some(last) = steps.len().checked_sub(1) else { return 0 };
         let mut kept = BTreeSet::from([last]);

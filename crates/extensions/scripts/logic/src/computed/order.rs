@@ -19,6 +19,7 @@ pub(super) fn chains(formulas: &Formulas, wanted: &BTreeSet<Symbol>) -> Vec<Chai
         computed_inputs(symbol).for_each(|input| users.entry(input).or_default().push(symbol));
     }
     let users_of = |symbol: &Symbol| users.get(symbol).into_iter().flatten().copied();
+
     let mut chains = Vec::new();
     while let Some(first) = left.pop_first() {
         let members = reachable(vec![first], |symbol| computed_inputs(symbol).chain(users_of(symbol)));
@@ -27,6 +28,7 @@ pub(super) fn chains(formulas: &Formulas, wanted: &BTreeSet<Symbol>) -> Vec<Chai
             left.remove(symbol);
             awaited.insert(symbol, computed_inputs(symbol).count());
         }
+
         let mut ready: BTreeSet<_> = awaited.iter().filter(|(_, count)| **count == 0).map(|(it, _)| *it).collect();
         let mut chain = Chain::new();
         while let Some(symbol) = ready.pop_first() {

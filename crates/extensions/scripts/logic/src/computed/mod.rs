@@ -1,4 +1,8 @@
-//! Decides when computed symbols are computed, and from which values. Pure. Nodes and `tickwire logic test` run the same code.
+//! Decides when computed symbols are computed, and from which values. Nodes and `tickwire logic test` run the same
+//! code.
+//!
+//! Changes of inputs are sorted by time into *steps*, each of which has the changes of one moment. Formulas that depend
+//! on each other form a *group*, which computes one step after the other.
 //!
 //! Times are microseconds since 1970.
 
@@ -31,10 +35,11 @@ pub use self::{
 use self::{group::Group, timeline::StepTimes};
 use crate::{Answer, Call};
 
-/// A change may be delayed by this part of the age with which it arrives. So recordings stay complete, and live prices stay prompt.
+/// A change may be delayed by 1 % of the age with which it arrives. So a replayed recording gets a call for each
+/// change, while live prices are not held up.
 const AGE_DIVISOR: i64 = 100;
 
-/// The longest wait for earlier changes that follows from that.
+/// The upper limit for that delay while a change waits for earlier ones.
 const OLD_CHANGE_WAIT_US: i64 = 500_000;
 
 /// The times and sizes that limit a [`Computation`].
@@ -42,9 +47,9 @@ const OLD_CHANGE_WAIT_US: i64 = 500_000;
 pub struct ComputationLimits {
     /// How long a change waits for earlier changes of other inputs.
     pub input_wait: Duration,
-    /// How much longer it waits for its call, before it is merged.
+    /// How much longer it may wait for its call before it is conflated with others.
     pub call_wait: Duration,
-    /// Beyond so many waiting changes, the groups with more than their part are merged.
+    /// Beyond this many waiting changes, groups that have more than their equal part conflate them.
     pub changes_max: usize,
     /// `market.stale_after`
     pub stale_after: Duration,
@@ -57,7 +62,7 @@ pub struct GroupId(u64);
 /// Calls of one computed symbol, in order. There can be none.
 #[derive(Debug)]
 pub struct FormulaCalls {
-    /// It rests until it is [resumed](Computation::resume).
+    /// The formula's group, which is suspended until [`Computation::resume`].
     pub group: GroupId,
     /// The computed symbol.
     pub symbol: Symbol,
@@ -73,7 +78,7 @@ pub struct FormulaCalls {
 #[derive(Debug)]
 pub struct Computation {
     limits: ComputationLimits,
-    /// How the answers of formulas are read.
+    /// Decodes the quotes that formulas return.
     names: FieldNames,
     inputs: BTreeMap<Symbol, Input>,
     groups: BTreeMap<GroupId, ScheduledGroup>,
@@ -101,7 +106,7 @@ struct ScheduledGroup {
     due_us: Option<i64>,
     /// Its part of `waiting_changes`.
     changes: usize,
-    is_resting: bool,
+    is_suspended: bool,
     loading_inputs: usize,
     /// Set if its formulas belong to other groups now. These begin when it has computed its waiting changes.
     successors: Option<Vec<GroupId>>,
@@ -109,15 +114,9 @@ struct ScheduledGroup {
 }
 
 impl Computation {
-    /// A computation without formulas.
+    /// A computation without formulas. The `signed` symbols may have zero and negative prices.
     #[must_use]
-    pub fn new(limits: ComputationLimits) -> Self {
-        Self::with_signed(limits, SignedSymbols::default())
-    }
-
-    /// The same if these symbols can have zero and negative prices.
-    #[must_use]
-    pub fn with_signed(limits: ComputationLimits, signed: SignedSymbols) -> Self {
+    pub fn new(limits: ComputationLimits, signed: SignedSymbols) -> Self {
         Self {
             limits,
             names: FieldNames::default().with_signed(signed),
@@ -131,11 +130,13 @@ impl Computation {
         }
     }
 
-    /// Computes the `wanted` symbols and their computed inputs from now on. The `changed` ones are computed again from the present values.
+    /// Computes the `wanted` symbols and their computed inputs from now on. The `changed` ones are computed again from
+    /// the present values.
     pub fn set_formulas(&mut self, formulas: &Formulas, wanted: &BTreeSet<Symbol>, changed: &BTreeSet<Symbol>) {
         let mut new_chains = BTreeSet::from_iter(order::chains(formulas, wanted));
         let ordered: BTreeSet<_> = new_chains.iter().flatten().map(|(symbol, _)| symbol.clone()).collect();
         self.cyclic = wanted.difference(&ordered).cloned().collect();
+
         let mut predecessors = HashMap::<Symbol, Vec<GroupId>>::new();
         for (id, ScheduledGroup { group, successors, .. }) in &mut self.groups {
             if successors.is_none() && new_chains.remove(&group.chain) {
@@ -145,11 +146,13 @@ impl Computation {
             successors.get_or_insert_default();
             group.chain.iter().for_each(|(symbol, _)| predecessors.entry(symbol.clone()).or_default().push(*id));
         }
+
         for chain in new_chains {
             let before = chain.iter().filter_map(|(symbol, _)| predecessors.get(symbol)).flatten().copied().collect();
             let value_of = |symbol: &Symbol| self.newest(symbol);
             self.add_group(Group::new(chain, value_of, &self.names), &before);
         }
+
         self.find_users();
         Vec::from_iter(self.groups.keys().copied()).into_iter().for_each(|id| self.schedule(id));
     }
@@ -171,7 +174,7 @@ impl Computation {
                 group,
                 due_us: None,
                 changes: 0,
-                is_resting: false,
+                is_suspended: false,
                 loading_inputs: 0,
                 successors: None,
                 predecessors,
@@ -220,11 +223,12 @@ impl Computation {
     pub fn offer(&mut self, symbol: &Symbol, change: InputChange, now_us: i64) {
         let Some(Input { newest, users, .. }) = self.inputs.get_mut(symbol) else { return };
         newest.apply(&change);
-        // Trades and the end of staleness arrive in further messages.
+        // A trade or the end of staleness comes as several messages, so even a single input must wait for the rest.
         let is_whole = newest.quote.last.is_none() && !newest.provenance.is_stale;
         let allowed_us = change.ts.map_or(0, |ts| now_us.saturating_sub(ts) / AGE_DIVISOR);
         let wait_us = micros(self.limits.input_wait).max(allowed_us.min(OLD_CHANGE_WAIT_US));
         let part_max = self.limits.changes_max / self.groups.len();
+
         for (id, number) in users.clone() {
             let Some(ScheduledGroup { group, .. }) = self.groups.get_mut(&id) else { continue };
             let due_us = if is_whole && group.inputs.len() == 1 { now_us } else { now_us + wait_us };
@@ -242,6 +246,7 @@ impl Computation {
         let changed = self.inputs.get_mut(symbol).filter(|input| input.newest.provenance.is_stale != is_stale);
         let Some(Input { newest, users, .. }) = changed else { return };
         newest.provenance.is_stale = is_stale;
+
         for (id, number) in users.clone() {
             self.groups.entry(id).and_modify(|it| it.group.statuses.extend([(number, is_stale)]));
             self.schedule(id);
@@ -269,11 +274,11 @@ impl Computation {
     pub fn take(&mut self, now_us: i64) -> Option<FormulaCalls> {
         loop {
             let (_, id) = *self.due.first().filter(|(due_us, _)| *due_us <= now_us)?;
-            let ScheduledGroup { group, is_resting, .. } = self.groups.get_mut(&id)?;
+            let ScheduledGroup { group, is_suspended, .. } = self.groups.get_mut(&id)?;
             self.merged_steps += group.timeline.merge_overdue(now_us);
             let is_absent = |symbol: &Symbol| self.inputs.get(symbol).is_none_or(|input| !input.newest.has_price());
             let taken = group.take(id, now_us, micros(self.limits.stale_after), is_absent);
-            *is_resting = taken.is_some();
+            *is_suspended = taken.is_some();
             self.schedule(id);
             if taken.is_some() {
                 return taken;
@@ -286,14 +291,15 @@ impl Computation {
         self.groups.entry(id).and_modify(|it| it.group.seed(published));
     }
 
-    /// Takes an answer for each call, or `None` for a failure. Missing answers are failures. Returns the quotes to publish.
+    /// Takes an answer for each call, or `None` for a failure. Missing answers are failures. Returns the quotes to
+    /// publish.
     pub fn answer(&mut self, id: GroupId, answers: Vec<Option<Answer>>) -> Vec<ComputedQuote> {
         self.groups.get_mut(&id).map(|it| it.group.answer(answers)).unwrap_or_default()
     }
 
     /// Lets a group continue after its quotes are published.
     pub fn resume(&mut self, id: GroupId) {
-        self.groups.entry(id).and_modify(|it| it.is_resting = false);
+        self.groups.entry(id).and_modify(|it| it.is_suspended = false);
         self.schedule(id);
     }
 
@@ -307,11 +313,13 @@ impl Computation {
         let Some(it) = self.groups.get_mut(&id) else { return };
         self.waiting_changes -= std::mem::replace(&mut it.changes, it.group.timeline.len());
         self.waiting_changes += it.changes;
-        let may_run = !it.is_resting && it.predecessors == 0 && it.loading_inputs == 0;
+
+        let may_run = !it.is_suspended && it.predecessors == 0 && it.loading_inputs == 0;
         if let Some(before) = std::mem::replace(&mut it.due_us, it.group.due_us().filter(|_| may_run)) {
             self.due.remove(&(before, id));
         }
         self.due.extend(it.due_us.map(|due_us| (due_us, id)));
+
         let Some(successors) = it.successors.take_if(|_| may_run && it.due_us.is_none()) else { return };
         self.groups.remove(&id);
         for next in successors {

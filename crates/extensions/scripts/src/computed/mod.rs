@@ -1,7 +1,8 @@
-//! Computes the symbols of the scripts whose singletons run on this node. `tickwire_logic` has the rules.
+//! Computes the symbols of the scripts whose singletons run on this node. `tickwire_logic::Computation` decides when,
+//! and from which values.
 //!
-//! If an input belongs to a script whose singleton runs elsewhere, this node computes it too, but does not publish it. So no formula combines a new
-//! price with a result of an old one.
+//! An input can itself be computed by a script whose singleton runs on another node. This node then computes the input
+//! too, without publishing it, so that no formula combines a new price with a result of an old one.
 
 mod inputs;
 mod publisher;
@@ -14,51 +15,51 @@ use tickwire_runtime::telemetry;
 use tokio::sync::watch;
 
 use self::task::ComputationTask;
-use super::Logic;
+use super::Scripts;
 
 /// The code in the log, and the label in `tickwire_dropped_total`.
 const SKIPPED: &str = "logic_inputs";
 
 /// The names of the scripts whose singletons run on this node.
 #[derive(Default)]
-pub(super) struct HeldScripts(watch::Sender<Vec<Arc<str>>>);
+pub(super) struct ElectedScripts(watch::Sender<Vec<Arc<str>>>);
 
 /// The node computes the symbols of a script until this is dropped.
-pub(super) struct HeldScript<'a> {
-    all: &'a HeldScripts,
+pub(super) struct ElectedScript<'a> {
+    all: &'a ElectedScripts,
     name: Arc<str>,
 }
 
-impl HeldScripts {
-    pub(super) fn hold(&self, name: &Arc<str>) -> HeldScript<'_> {
+impl ElectedScripts {
+    pub(super) fn add(&self, name: &Arc<str>) -> ElectedScript<'_> {
         self.0.send_modify(|names| names.push(Arc::clone(name)));
-        HeldScript { all: self, name: Arc::clone(name) }
+        ElectedScript { all: self, name: Arc::clone(name) }
     }
 }
 
-impl Drop for HeldScript<'_> {
+impl Drop for ElectedScript<'_> {
     fn drop(&mut self) {
         // A script that was removed and pushed again can be listed twice.
         self.all.0.send_modify(|names| drop(names.extract_if(.., |name| *name == self.name).next()));
     }
 }
 
-impl Logic {
+impl Scripts {
     fn has_formulas(&self, script: &str) -> bool {
-        self.scripts.find(script).is_some_and(|script| script.running().has(Hook::Derive))
+        self.runner.find(script).is_some_and(|script| script.running().has(Hook::Derive))
     }
 
-    /// Never ends.
+    /// Runs a computation whenever this node is responsible for any formula. Never returns.
     pub(super) async fn compute_symbols(&self) {
-        let mut held = self.derived.0.subscribe();
-        let mut rounds = self.rounds.subscribe();
+        let mut elected = self.elected.0.subscribe();
+        let mut loads = self.loads.subscribe();
         let mut task = None;
         loop {
-            let names = held.borrow_and_update().clone();
+            let names = elected.borrow_and_update().clone();
             let changed = async {
                 tokio::select! {
-                    _ = held.changed() => {}
-                    _ = rounds.changed() => {}
+                    _ = elected.changed() => {}
+                    _ = loads.changed() => {}
                 }
             };
             if names.iter().any(|name| self.has_formulas(name)) {
@@ -73,7 +74,7 @@ impl Logic {
     }
 }
 
-/// Counts and logs changes of inputs that get no calls.
+/// Counts and logs changes of inputs for which no formula is called.
 fn count_skipped(changes: u64, reason: &dyn fmt::Display) {
     if changes > 0 {
         tickwire_pubsub::metrics::dropped(SKIPPED, changes);

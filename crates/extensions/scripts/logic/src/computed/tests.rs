@@ -29,7 +29,8 @@ impl Bench {
             changes_max: 1_000,
             stale_after: Duration::from_secs(15),
         };
-        let mut bench = Self { computation: Computation::new(limits), now_us: 1_700_000_000 * SECOND_US };
+        let mut bench =
+            Self { computation: Computation::new(limits, SignedSymbols::default()), now_us: 1_700_000_000 * SECOND_US };
         bench.set(formulas);
         bench
     }

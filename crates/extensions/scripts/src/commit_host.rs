@@ -1,10 +1,10 @@
-//! Gives the rules of turns and drafts the states of this node, and finishes the turns of lost nodes.
+//! Connects the commit protocol of `tickwire_logic` to this node's shared states, and completes the commits that lost
+//! nodes left unfinished.
 
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use hashbrown::HashSet;
-use tickwire_access::topic_names::CALLS_PREFIX;
 use tickwire_config::StateConfig;
 use tickwire_logic::{CommitError, Record, StateHost, StateReader, Step, TURNS_STATE, Turn, Write};
 use tickwire_market::Moment;
@@ -15,15 +15,15 @@ use tickwire_state::{Change, ChangeId};
 use tokio::sync::watch;
 
 use super::{
-    Logic,
-    runner::canonical,
-    states::{ListedStates, StateCopy},
+    Scripts,
+    runner::normalized,
+    states::{INTERNAL_STATE_PREFIX, ListedStates, StateCopy},
 };
 
 /// The largest state that nodes can send each other.
 pub(super) const INTERNAL_BYTES_MAX: usize = 48 << 20;
 
-/// The limits of the states with turns and receipts.
+/// The limits of the internal states for tickets and receipts.
 static INTERNAL_RULE: StateConfig = StateConfig {
     tick: Duration::ZERO,
     keep: Duration::MAX,
@@ -38,25 +38,26 @@ const RECOVERY_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The states that one task uses.
 pub(super) struct NodeStates<'a> {
-    logic: &'a Logic,
+    scripts: &'a Scripts,
     pub(super) copies: ListedStates,
     ticket_changes: Option<watch::Receiver<Stamp>>,
 }
 
 impl<'a> NodeStates<'a> {
-    pub(super) fn new(logic: &'a Logic) -> Self {
-        Self { logic, copies: ListedStates::default(), ticket_changes: None }
+    pub(super) fn new(scripts: &'a Scripts) -> Self {
+        Self { scripts, copies: ListedStates::default(), ticket_changes: None }
     }
 
     pub(super) async fn open(&mut self, topic: &str) -> Result<Arc<StateCopy>, CommitError> {
         if let Some(copy) = self.copies.0.get(topic) {
             return Ok(Arc::clone(copy));
         }
-        if self.logic.states.are_read_only() {
+        if self.scripts.states.are_read_only() {
             return Err(refusal_for(topic, ChangeProblem::not_at_edge()));
         }
+
         let name = Topic::new(topic).map_err(|_| refusal(topic, "invalid_topic", "the name is too long"))?;
-        let copy = self.logic.states.open(&name).await;
+        let copy = self.scripts.states.open(&name).await;
         let copy = copy.ok_or_else(|| refusal(topic, "busy", "the node has too many states"))?;
         if topic == TURNS_STATE {
             self.ticket_changes = Some(copy.changes());
@@ -65,7 +66,7 @@ impl<'a> NodeStates<'a> {
         Ok(copy)
     }
 
-    /// Tries a step on the copy of this node. So a full state rarely needs an undo of others.
+    /// Tries a step on this node's copy first, so that a full state rarely forces other states to be undone.
     pub(super) fn check(&self, Step { topic, json, .. }: &Step) -> Result<(), CommitError> {
         let change = self.change_of(topic, json)?;
         match self.copies.0.get(topic).map_or(Ok(true), |copy| copy.would_take(&change)) {
@@ -76,10 +77,11 @@ impl<'a> NodeStates<'a> {
     }
 
     fn change_of(&self, topic: &str, json: &str) -> Result<Change, CommitError> {
-        let settings = self.logic.devices.settings();
-        let rule = if topic.starts_with(CALLS_PREFIX) { Some(&INTERNAL_RULE) } else { settings.state_rule(topic) };
+        let settings = self.scripts.core.settings.load();
+        let rule =
+            if topic.starts_with(INTERNAL_STATE_PREFIX) { Some(&INTERNAL_RULE) } else { settings.state_rule(topic) };
         let rule = rule.ok_or_else(|| refusal(topic, "unmatched_topic", "no [[channel]] has the state"))?;
-        let Payload::Json(json) = canonical(Payload::Json(Bytes::copy_from_slice(json.as_bytes()))) else {
+        let Payload::Json(json) = normalized(Payload::Json(Bytes::copy_from_slice(json.as_bytes()))) else {
             return Err(refusal(topic, "invalid_change", "a record is nested too deeply"));
         };
         read_change(&json, rule, None).map(|(change, _)| change).map_err(|problem| refusal_for(topic, problem))
@@ -135,31 +137,33 @@ impl StateHost for NodeStates<'_> {
     }
 }
 
-/// One run of a node, in tickets and in the keys of members.
+/// Identifies one run of a node in tickets and in the keys of members.
 fn tag_of(node: &NodeId) -> String {
     format!("{:x}", node.fingerprint() ^ node.incarnation)
 }
 
-impl Logic {
+impl Scripts {
     pub(super) fn local_tag(&self) -> String {
-        tag_of(self.devices.core.peers.local())
+        tag_of(self.core.peers.local())
     }
 
     pub(super) fn living_tags(&self) -> HashSet<String> {
-        self.devices.core.peers.view().members().iter().map(|member| tag_of(&member.node)).collect()
+        self.core.peers.view().members().iter().map(|member| tag_of(&member.node)).collect()
     }
 
-    /// Keeps the tickets on this node once a script has states, and finishes the abandoned ones.
+    /// Follows the tickets as soon as any script uses states, and completes the abandoned ones.
     pub(super) async fn recover_turns(&self) {
-        let has_states = |_: &u64| self.scripts.all().values().any(|script| script.running().states().next().is_some());
-        if self.states.are_read_only() || self.rounds.subscribe().wait_for(has_states).await.is_err() {
+        let has_states = |_: &u64| self.runner.all().values().any(|script| script.running().states().next().is_some());
+        if self.states.are_read_only() || self.loads.subscribe().wait_for(has_states).await.is_err() {
             return;
         }
+
         let local = self.local_tag();
         let is_abandoned = |node: &str, key: &str| match node == local {
             true => !self.tickets_in_use.lock().contains(key),
             false => !self.living_tags().contains(node),
         };
+
         let mut host = NodeStates::new(self);
         loop {
             if host.open(TURNS_STATE).await.is_ok() && host.ticket_keys().is_empty() {

@@ -1,4 +1,5 @@
-//! Runs a script without a server, for `tickwire logic test`. Its states are in memory, and its time is that of the input.
+//! Runs a script without a server, for `tickwire logic test`. Its states are in memory, and its time is that of the
+//! input.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -11,8 +12,8 @@ use serde_json::value::RawValue;
 use tickwire_quotes::{Quote, SignedSymbols, Symbol};
 
 use crate::{
-    Answer, Call, Compiled, Effects, Failure, Hook, Instance, QuoteTurns, QuoteValue, Record, StateReader,
-    derived::{ChangeCause, Computation, ComputationLimits, FormulaCalls, FormulaNeeds},
+    Answer, Call, Compiled, Effects, Failure, Hook, Instance, QuoteQueue, QuoteValue, Record, StateReader,
+    computed::{ChangeCause, Computation, ComputationLimits, FormulaCalls, FormulaNeeds},
     effects::{Operation, patched},
     failure::shown,
     json::{self, Members},
@@ -23,7 +24,7 @@ use crate::{
 /// The most calls of the timer within one pause of a recording.
 const TIMERS_MAX: u32 = 100_000;
 
-/// A recording waits for its calls, so nothing is merged or stale.
+/// A recording waits for its calls, so nothing is conflated or stale.
 const UNLIMITED: ComputationLimits = ComputationLimits {
     input_wait: Duration::ZERO,
     call_wait: Duration::MAX,
@@ -33,7 +34,7 @@ const UNLIMITED: ComputationLimits = ComputationLimits {
 
 /// A script with its states.
 #[derive(Debug)]
-pub struct Runner {
+pub struct TestRunner {
     script: Compiled,
     signed: SignedSymbols,
     instance: Option<Instance>,
@@ -44,7 +45,7 @@ pub struct Runner {
     needs: FormulaNeeds,
     /// Why the last calls of computed symbols had no result.
     missing_sides: BTreeMap<Arc<str>, String>,
-    turns: QuoteTurns,
+    quotes: QuoteQueue,
     /// `None` before the first quote, and without a timer.
     timer_at: Option<Duration>,
     /// The number of calls.
@@ -76,18 +77,13 @@ impl StateReader for MemoryStates {
     }
 }
 
-impl Runner {
-    /// A script with empty states. Use it on a thread with [`STACK_BYTES`](crate::STACK_BYTES).
+impl TestRunner {
+    /// A script with empty states, whose formulas may return zero and negative prices for the `signed` symbols. Use it
+    /// on a thread with [`STACK_BYTES`](crate::STACK_BYTES).
     #[must_use]
-    pub fn new(script: Compiled) -> Self {
-        Self::with_signed(script, SignedSymbols::default())
-    }
-
-    /// The same if these symbols can have zero and negative prices.
-    #[must_use]
-    pub fn with_signed(script: Compiled, signed: SignedSymbols) -> Self {
+    pub fn new(script: Compiled, signed: SignedSymbols) -> Self {
         let formulas = &script.manifest().derive;
-        let mut computation = Computation::with_signed(UNLIMITED, signed.clone());
+        let mut computation = Computation::new(UNLIMITED, signed.clone());
         computation.set_formulas(formulas, &formulas.keys().cloned().collect(), &BTreeSet::new());
         Self {
             script,
@@ -99,7 +95,7 @@ impl Runner {
             computation,
             needs: FormulaNeeds::default(),
             missing_sides: BTreeMap::new(),
-            turns: QuoteTurns::default(),
+            quotes: QuoteQueue::default(),
             timer_at: None,
             calls: 0,
             failures: 0,
@@ -117,15 +113,18 @@ impl Runner {
         if let Some((_, now)) = members.extract_if(.., |(name, _)| name == "now").last() {
             self.set_time(now)?;
         }
+
         let [(name, arguments)] = &members[..] else { return Err(EXPECTED.to_owned()) };
         let arguments: Vec<&RawValue> = serde_json::from_str(arguments.get()).map_err(|_| EXPECTED)?;
         if ["state.put", "state.patch", "state.drop"].contains(&&**name) {
             return self.change_state(name, &arguments).map(|()| None);
         }
+
         let hook = Hook::named(name).ok_or_else(|| format!("{:?} is not a hook; {EXPECTED}", shown(name)))?;
         if let (Hook::Timer, Some(now)) = (hook, arguments.first()) {
             self.set_time(now)?;
         }
+
         let call = Call::read(hook, &arguments)?.with_bytes_for(self.script.manifest());
         let called = match self.script.manifest() {
             manifest if manifest.takes(&call) => self.call(&call),
@@ -156,18 +155,21 @@ impl Runner {
 
     /// Plays a recorded quote at its time. Adds a line for each call with a result, an effect or a failure.
     ///
-    /// Computed symbols wait for all quotes of one time, so their lines come with the next later quote or with [`finish`](Self::finish).
+    /// Computed symbols wait for all quotes of one time, so their lines come with the next later quote or with
+    /// [`finish`](Self::finish).
     pub fn quote(&mut self, quote: &Quote, lines: &mut Vec<String>) {
         // As on a node, scripts get only quotes and trades.
         if !quote.is_quote_or_trade() {
             return;
         }
+
         let is_first = self.tickers.is_empty();
         let now_us = quote.ts().unwrap_or(0).max(if is_first { 0 } else { self.now_us });
         let now = Duration::from_micros(now_us.unsigned_abs());
         if is_first {
             self.timer_at = self.script.manifest().next_timer(now);
         }
+
         if now_us > self.now_us {
             self.compute(lines);
         }
@@ -183,7 +185,7 @@ impl Runner {
     /// Runs the calls that still wait at the end of a recording.
     pub fn finish(&mut self, lines: &mut Vec<String>) {
         self.compute(lines);
-        while let Some(at) = self.turns.next_at() {
+        while let Some(at) = self.quotes.next_at() {
             self.run_until(at, lines);
         }
     }
@@ -196,7 +198,7 @@ impl Runner {
         self.computation.offer(symbol, change, self.now_us);
         if self.script.manifest().follows_symbol(symbol) {
             let value = QuoteValue { ts: Some(self.now_us), ..ticker.value().clone() };
-            self.turns.offer(value, Duration::from_micros(self.now_us.unsigned_abs()));
+            self.quotes.offer(value, Duration::from_micros(self.now_us.unsigned_abs()));
         }
     }
 
@@ -210,18 +212,18 @@ impl Runner {
         }
     }
 
-    /// Runs the timers and the turns of symbols that are due, in the order of their times.
+    /// Runs the calls of `timer` and `quote` that are due, in the order of their times.
     fn run_until(&mut self, now: Duration, lines: &mut Vec<String>) {
         let every = self.script.manifest().every;
         if let (Some(every), Some(at)) = (every, &mut self.timer_at) {
             *at = now.saturating_sub(every.saturating_mul(TIMERS_MAX)).max(*at);
         }
-        while let Some(at) = self.turns.next_at().into_iter().chain(self.timer_at).min().filter(|at| *at <= now) {
+        while let Some(at) = self.quotes.next_at().into_iter().chain(self.timer_at).min().filter(|at| *at <= now) {
             self.now_us = i64::try_from(at.as_micros()).unwrap_or(i64::MAX);
-            let call = self.turns.take(at).unwrap_or(Call::Timer);
+            let call = self.quotes.take(at).unwrap_or(Call::Timer);
             self.play(&call, lines);
             match call {
-                Call::Quote { quote, .. } => self.turns.finished(&quote.symbol),
+                Call::Quote { quote, .. } => self.quotes.finished(&quote.symbol),
                 _ => self.timer_at = self.script.manifest().next_timer(at),
             }
         }
@@ -239,6 +241,7 @@ impl Runner {
             Ok((Answer::Nothing, effects)) if effects.is_empty() => return Some(Answer::Nothing),
             called => called.as_ref().ok().map(|(answer, _)| answer.clone()),
         };
+
         let symbol = Some(call.subject()).filter(|symbol| !symbol.is_empty());
         let symbol =
             symbol.map(|symbol| format!("\"symbol\":{},", serde_json::Value::from(&*symbol))).unwrap_or_default();
@@ -249,9 +252,9 @@ impl Runner {
 
     fn call(&mut self, call: &Call) -> Result<(Answer, Effects), Failure> {
         self.calls += 1;
-        let instance = match self.instance.take().filter(|instance| !instance.is_spoiled()) {
+        let instance = match self.instance.take().filter(|instance| !instance.needs_restart()) {
             Some(instance) => instance,
-            None => self.script.start(Arc::clone(&self.states) as _, 0)?.with_signed(self.signed.clone()),
+            None => self.script.start(Arc::clone(&self.states) as _, 0, self.signed.clone())?,
         };
         self.instance.insert(instance).call(call, self.now_us)
     }

@@ -1,4 +1,5 @@
-//! Recognises a formula that fails only because an input has no bid and ask yet. Scripts for 0.4.0 rely on both sides.
+//! Recognizes a formula that fails only because an input has no bid and ask yet. Without `optional_sides`, a formula
+//! may rely on both.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +10,8 @@ use crate::{Answer, Call, Effects, Failure, FailureKind};
 /// The engines name this setting in the error for an absent side.
 const SETTING: &str = "optional_sides";
 
-/// The symbols that a script has computed from last prices, in any version. Their failures are real ones.
+/// The symbols that any version of a script has computed from last prices alone. They need no bid and ask, so their
+/// failures are real.
 #[derive(Debug, Default)]
 pub struct FormulaNeeds(BTreeSet<Symbol>);
 

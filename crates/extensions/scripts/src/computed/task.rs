@@ -13,29 +13,29 @@ use tickwire_market::Symbol;
 use tickwire_runtime::telemetry;
 use tokio::time::{Interval, MissedTickBehavior};
 
-use super::{Logic, count_skipped, inputs::Inputs, publisher::ComputedPublisher};
-use crate::runner::{Script, Scripts, Version};
+use super::{Scripts, count_skipped, inputs::Inputs, publisher::ComputedPublisher};
+use crate::runner::{Runner, Script, Version};
 
-/// The changes of inputs that can wait before they are merged. They take about 100 MiB.
+/// The most changes of inputs that can be queued before they are conflated. They take about 100 MiB.
 const CHANGES_MAX: usize = 262_144;
 
-/// The groups whose calls or quotes can be under way. All their calls fit into the queue of one script.
-const UNDER_WAY_MAX: usize = 256;
+/// The most groups of formulas with calls or quotes in flight. All their calls fit into the queue of one script.
+const IN_FLIGHT_MAX: usize = 256;
 
 /// The trades of a batch arrive within this time after their update.
 const RECONCILE_INTERVAL: Duration = Duration::from_millis(200);
 
-/// An input that is absent at two such checks is reported.
+/// How often missing inputs are looked for. One that is missing twice in a row is reported.
 const OBSTACLE_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) struct ComputationTask {
-    scripts: Arc<Scripts>,
+    runner: Arc<Runner>,
     computation: Computation,
     inputs: Inputs,
     publisher: ComputedPublisher,
     definitions: BTreeMap<Symbol, Definition>,
-    under_way: FuturesUnordered<BoxFuture<'static, Progress>>,
-    /// The first absent input of each version, by its label.
+    in_flight: FuturesUnordered<BoxFuture<'static, Progress>>,
+    /// The first missing input of each version, by the version's label.
     obstacles: BTreeMap<String, Obstacle>,
 }
 
@@ -44,7 +44,7 @@ struct Definition {
     script: Arc<Script>,
     version: Arc<Version>,
     /// Whether this node publishes the symbol.
-    is_held: bool,
+    is_published: bool,
 }
 
 enum Progress {
@@ -59,33 +59,35 @@ struct Obstacle {
 }
 
 impl ComputationTask {
-    pub(super) fn new(Logic { scripts, devices, .. }: &Logic) -> Self {
+    pub(super) fn new(Scripts { runner, core, .. }: &Scripts) -> Self {
         let limits = ComputationLimits {
-            input_wait: scripts.config.input_wait,
-            call_wait: scripts.config.wait,
+            input_wait: runner.config.input_wait,
+            call_wait: runner.config.wait,
             changes_max: CHANGES_MAX,
-            stale_after: devices.core.market.config().stale_after,
+            stale_after: core.market.config().stale_after,
         };
         Self {
-            scripts: Arc::clone(scripts),
-            computation: Computation::with_signed(limits, scripts.signed.clone()),
-            inputs: Inputs::new(devices),
-            publisher: ComputedPublisher::new(devices.core.market.clone()),
+            runner: Arc::clone(runner),
+            computation: Computation::new(limits, runner.signed.clone()),
+            inputs: Inputs::new(core),
+            publisher: ComputedPublisher::new(core.market.clone()),
             definitions: BTreeMap::new(),
-            under_way: FuturesUnordered::new(),
+            in_flight: FuturesUnordered::new(),
             obstacles: BTreeMap::new(),
         }
     }
 
     /// Computes the symbols that the running versions of these scripts have.
-    pub(super) fn set_formulas(&mut self, held: &[Arc<str>]) {
-        let before = std::mem::replace(&mut self.definitions, definitions(&self.scripts, held));
+    pub(super) fn set_formulas(&mut self, elected: &[Arc<str>]) {
+        let before = std::mem::replace(&mut self.definitions, definitions(&self.runner, elected));
         let all = || self.definitions.iter();
         let formulas =
             all().map(|(symbol, it)| (symbol.clone(), it.version.manifest().derive[symbol].clone())).collect();
-        let wanted = all().filter(|(_, it)| it.is_held).map(|(symbol, _)| symbol.clone()).collect();
+        let wanted = all().filter(|(_, it)| it.is_published).map(|(symbol, _)| symbol.clone()).collect();
         let is_changed = |(symbol, new): &(&Symbol, &Definition)| {
-            before.get(*symbol).is_none_or(|old| !Arc::ptr_eq(&old.version, &new.version) || old.is_held != new.is_held)
+            before
+                .get(*symbol)
+                .is_none_or(|old| !Arc::ptr_eq(&old.version, &new.version) || old.is_published != new.is_published)
         };
         let changed = all().filter(is_changed).map(|(symbol, _)| symbol.clone()).collect();
         self.computation.set_formulas(&formulas, &wanted, &changed);
@@ -97,19 +99,19 @@ impl ComputationTask {
         let mut reconciliations = every(RECONCILE_INTERVAL);
         let mut checks = every(OBSTACLE_INTERVAL);
         loop {
-            // A step is due only if all messages until then are read.
+            // Read the clock first, because a step is only due once all messages up to that time have been received.
             let now_us = self.inputs.now().unix_us;
             self.inputs.receive_waiting(&mut self.computation).await;
             let pause = self.start_calls(now_us);
             tokio::select! {
                 () = &mut end => return,
                 () = self.inputs.receive_next(&mut self.computation) => {}
-                Some(progress) = self.under_way.next() => self.advance(progress),
+                Some(progress) = self.in_flight.next() => self.advance(progress),
                 () = tokio::time::sleep(pause.unwrap_or_default()), if pause.is_some() => {}
                 _ = reconciliations.tick() => self.inputs.reconcile(&mut self.computation),
                 _ = checks.tick() => self.report_obstacles(),
             }
-            while let Some(Some(progress)) = self.under_way.next().now_or_never() {
+            while let Some(Some(progress)) = self.in_flight.next().now_or_never() {
                 self.advance(progress);
             }
         }
@@ -117,14 +119,14 @@ impl ComputationTask {
 
     /// Returns the time until further calls are due.
     fn start_calls(&mut self, now_us: i64) -> Option<Duration> {
-        while self.under_way.len() < UNDER_WAY_MAX
+        while self.in_flight.len() < IN_FLIGHT_MAX
             && let Some(calls) = self.computation.take(now_us)
         {
             self.count_late(&calls);
-            self.under_way.push(self.call(calls));
+            self.in_flight.push(self.call(calls));
         }
         count_skipped(self.computation.take_merged(), &"the scripts cannot keep up; raise logic.cpu");
-        let due_us = self.computation.due_us().filter(|_| self.under_way.len() < UNDER_WAY_MAX)?;
+        let due_us = self.computation.due_us().filter(|_| self.in_flight.len() < IN_FLIGHT_MAX)?;
         Some(Duration::from_micros(due_us.saturating_sub(self.inputs.now().unix_us).try_into().unwrap_or(0)))
     }
 
@@ -147,14 +149,14 @@ impl ComputationTask {
             .definitions
             .get(&symbol)
             .filter(|it| calls.first().is_some_and(|call| it.version.manifest().takes(call)));
-        let verdicts: Vec<_> =
-            calls.into_iter().filter_map(|call| Some(self.scripts.ask(&script?.script, call))).collect();
+        let results: Vec<_> =
+            calls.into_iter().filter_map(|call| Some(self.runner.ask(&script?.script, call))).collect();
         let published = needs_seed.then(|| self.inputs.read_published(symbol.clone()));
         Box::pin(async move {
-            // With the last one first, the task is woken once.
+            // Awaiting the last call first wakes the task only once.
             let mut answers = Vec::new();
-            for verdict in verdicts.into_iter().rev() {
-                answers.push(verdict.await.ok());
+            for result in results.into_iter().rev() {
+                answers.push(result.await.ok());
             }
             answers.reverse();
             let lacks_quote = !matches!(answers.first(), Some(Some(Answer::Quote(_))));
@@ -175,11 +177,11 @@ impl ComputationTask {
             self.computation.seed(group, &published);
         }
         let quotes = self.computation.answer(group, answers);
-        let Some(Definition { version, is_held: true, .. }) = self.definitions.get(&symbol) else {
+        let Some(Definition { version, is_published: true, .. }) = self.definitions.get(&symbol) else {
             return self.computation.resume(group);
         };
         let published = self.publisher.publish(quotes, Arc::clone(&version.stats), self.inputs.now());
-        self.under_way.push(published.map(move |()| Progress::Published(group)).boxed());
+        self.in_flight.push(published.map(move |()| Progress::Published(group)).boxed());
     }
 
     fn report_obstacles(&mut self) {
@@ -210,15 +212,15 @@ impl Drop for Obstacle {
     }
 }
 
-fn definitions(scripts: &Scripts, held: &[Arc<str>]) -> BTreeMap<Symbol, Definition> {
+fn definitions(runner: &Runner, elected: &[Arc<str>]) -> BTreeMap<Symbol, Definition> {
     let mut definitions = BTreeMap::new();
-    for script in scripts.all().values() {
-        let is_held = held.contains(&script.name);
+    for script in runner.all().values() {
+        let is_published = elected.contains(&script.name);
         for symbol in script.running().versions().flat_map(|version| version.manifest().derive.keys()) {
             if let Some(version) =
                 script.version_for(symbol.as_str()).filter(|it| it.manifest().derive.contains_key(symbol))
             {
-                definitions.insert(symbol.clone(), Definition { script: Arc::clone(script), version, is_held });
+                definitions.insert(symbol.clone(), Definition { script: Arc::clone(script), version, is_published });
             }
         }
     }

@@ -1,7 +1,7 @@
 //! Turns the messages about one symbol into the changes of an input.
 //!
-//! A ticker shows only the last trade of a batch, so the prices of trades come from the trades themselves. The ticker still decides: if both differ for
-//! some time, as after a cancellation, its last price follows.
+//! A ticker shows only the last trade of a batch, so last prices are taken from the trades themselves. If the two
+//! disagree for some time, as after a cancelled trade, the ticker's last price wins.
 
 use serde::Deserialize;
 use tickwire_pubsub::{Role, Stamp};
@@ -12,7 +12,7 @@ use super::{ChangeCause, InputChange};
 /// A last price, with its time if a trade has set it.
 type TimedLast = (Option<LastTrade>, Option<i64>);
 
-/// The position of a node in the ticker and the trades of a symbol.
+/// Tracks the ticker and the trades of one input symbol.
 #[derive(Debug, Default)]
 pub struct InputFollower {
     position: Option<Stamp>,
@@ -79,11 +79,13 @@ impl InputFollower {
             }
             return None;
         }
-        // The snapshot of an owner that has not answered can lack the value of its position.
+
+        // If the owner did not answer, an earlier snapshot can have had this position but no value.
         let fills_in = role == Role::Snapshot && self.ticker == Ticker::default();
         if self.position.is_some_and(|at| stamp < at || (stamp == at && !fills_in)) {
             return None;
         }
+
         self.missed += advance(&mut self.position, stamp, 1);
         self.accepted_us = accepted_us.saturating_sub(fields.age_us);
         if role == Role::Update {
@@ -95,7 +97,7 @@ impl InputFollower {
 
     fn snapshot(&mut self, ticker: Ticker) -> Option<InputChange> {
         let before = std::mem::replace(&mut self.ticker, ticker);
-        // A removal has no time, and follows the removed value.
+        // An empty snapshot has no time, so it takes the time of the value that it removes.
         let timed = [ticker, before].into_iter().find(|it| *it != Ticker::default())?;
         self.last = ticker.last;
         Some(InputChange {
@@ -114,6 +116,7 @@ impl InputFollower {
         if is_of_last_only && is_traded && ticker.ts == before.ts {
             return None;
         }
+
         let sides = (self.is_live || !is_of_last_only).then_some(ticker.sides);
         let last = (!is_traded && (is_last_new || is_of_last_only)).then_some(ticker.last.0);
         if last.is_some() {
@@ -133,7 +136,7 @@ impl InputFollower {
         self.missed += advance(&mut self.trades_position, stamp, count);
         let mut changes = Vec::new();
         for &(trade, ts) in prices {
-            // A late trade never was the last one.
+            // A trade that is older than an earlier one never became the last price.
             if Some(ts) >= self.last.1 {
                 self.last = (Some(trade), Some(ts));
                 self.has_differed = false;
@@ -143,7 +146,8 @@ impl InputFollower {
         changes
     }
 
-    /// Returns the last price of the ticker, if no trade has brought it since the call before. Call it periodically.
+    /// Returns the ticker's last price if it has differed from that of the trades for two calls in a row. Call it
+    /// periodically.
     pub fn reconcile(&mut self) -> Option<InputChange> {
         let differs = self.last != self.ticker.last;
         let has_differed = std::mem::replace(&mut self.has_differed, differs);
