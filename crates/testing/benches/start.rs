@@ -1,4 +1,4 @@
-//! Measures how long a test waits for three nodes. Tests are not optimised, so `make bench-own` runs it with their profile.
+//! Measures how long a test waits for three nodes. Run it with the profile of tests, which are not optimized.
 #![expect(clippy::print_stdout, reason = "it prints its result")]
 
 use std::time::Instant;

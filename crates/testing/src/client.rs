@@ -42,10 +42,11 @@ impl Client {
         sent.unwrap_or_else(|error| panic!("cannot send {event:?}: {error}"));
     }
 
-    /// The payload of the next event with this name. Other events are kept for later calls. A binary payload is a list of its bytes.
+    /// The payload of the next event with this name. Other events are kept for later calls. A binary payload is a list
+    /// of its bytes.
     ///
-    /// `phx_close` means that the channel was closed, and `phx_error` that it was interrupted. After that, the client joins again, which is the event
-    /// `phx_join`.
+    /// `phx_close` means that the channel was closed, and `phx_error` that it was interrupted. After that, the client
+    /// joins again, which is the event `phx_join`.
     pub async fn receive(&mut self, event: &str) -> Value {
         let kept = self.skipped.iter().position(|(name, _)| name == event);
         if let Some((_, payload)) = kept.and_then(|index| self.skipped.remove(index)) {

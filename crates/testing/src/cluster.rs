@@ -16,6 +16,7 @@ use tickwire::{
 };
 use tickwire_client::{ConnectError, Options};
 use tickwire_config::Sources;
+use tickwire_custom::Program;
 use tickwire_runtime::cluster::SimulatedCluster;
 use tickwire_server::{Addresses, Failed, Stop};
 use tokio::task::JoinHandle;
@@ -23,7 +24,8 @@ use tokio_util::task::TaskTracker;
 
 use crate::{Client, KEY, eventually, in_time, token};
 
-/// Running nodes of a program with the value `T`. Methods take the number of a node, from 0. Dropping the cluster stops all nodes at once.
+/// Running nodes of a program with the value `T`. Methods take the number of a node, from 0. Dropping the cluster stops
+/// all nodes at once.
 pub struct Cluster<T> {
     network: SimulatedCluster,
     settings: Vec<String>,
@@ -45,7 +47,7 @@ impl<T: Send + Sync + 'static> Cluster<T> {
     pub(crate) fn new(settings: &[&str]) -> Self {
         // The program or another test may have been first.
         let _ = rustls::crypto::ring::default_provider().install_default();
-        // With a key in the settings, a node writes no development key into the user's folder.
+        // With a key in the settings, a node writes no development key into the user's home directory.
         let key = json!([{"name": "test", "secret": KEY, "scopes": ["publish", "admin", "devices"]}]);
         let defaults = [
             "listen.http=127.0.0.1:0",
@@ -70,12 +72,15 @@ impl<T: Send + Sync + 'static> Cluster<T> {
         }
     }
 
-    /// Starts one more node, waits until it is ready, and returns its number. It may run another version of the program.
+    /// Starts one more node, waits until it is ready, and returns its number. It may run another version of the
+    /// program.
     pub async fn add<U: Send + Sync + 'static>(&mut self, app: App<U>) -> usize {
         let number = self.nodes.len();
-        let program = app.into_program();
+        let program = Program::from(app);
         let sets = self.settings.iter().cloned().chain([format!("node.id={}", name(number))]).collect();
-        let config = program.load(Sources { sets, ..Sources::default() }).unwrap_or_else(|errors| panic!("{errors}"));
+        let config = program
+            .load(Sources { sets, ..Sources::default() }, tickwire_server::EXTENSIONS)
+            .unwrap_or_else(|errors| panic!("{errors}"));
         let built = Box::pin(tickwire_server::App::build_program(config, program, Some(&self.network))).await;
         let node = built.unwrap_or_else(|error| panic!("{error}"));
         let started = in_time("the start of the program", node.start_program()).await;
@@ -122,8 +127,8 @@ impl<T: Send + Sync + 'static> Cluster<T> {
         address.unwrap_or_else(|| panic!("the node does not listen on listen.{name}"))
     }
 
-    /// A client token with these claims, such as `{"sub": "ann"}`. Without `allow`, it gets `["*"]`, unless the settings
-    /// grant topics by roles or entitlements.
+    /// A client token with these claims, such as `{"sub": "ann"}`. Without `allow`, it gets `["*"]`, unless the
+    /// settings grant topics by roles or entitlements.
     #[must_use]
     pub fn token(&self, mut claims: Value) -> String {
         let is_grant = |setting: &String| setting.starts_with("auth.role") || setting.contains("entitlements_claim");
@@ -139,7 +144,8 @@ impl<T: Send + Sync + 'static> Cluster<T> {
         joined.unwrap_or_else(|response| panic!("cannot join {topic:?}: {response}"))
     }
 
-    /// Joins a topic with a token that has these claims, and with these parameters. If the claims are `null`, the client has no token.
+    /// Joins a topic with a token that has these claims, and with these parameters. If the claims are `null`, the
+    /// client has no token.
     ///
     /// # Errors
     /// The response of the refusal.
@@ -149,8 +155,8 @@ impl<T: Send + Sync + 'static> Cluster<T> {
         Client::join(connected.unwrap_or_else(|error| panic!("cannot connect: {error}")), topic, params).await
     }
 
-    /// Joins a topic with a socket that has these headers and parameters for the connect hook, such as `&[("cookie", "session=7")]` and
-    /// `json!({"token": "abc"})`.
+    /// Joins a topic with a socket that has these headers and parameters for the connect hook, such as
+    /// `&[("cookie", "session=7")]` and `json!({"token": "abc"})`.
     ///
     /// # Errors
     /// `{"reason": CODE}` if the socket is refused, or the response of a refused join.
@@ -182,8 +188,8 @@ impl<T: Send + Sync + 'static> Cluster<T> {
         options
     }
 
-    /// Sends a request such as `Request::get("/api/orders").body("")`, and returns the whole response as text. It adds no credentials, and follows
-    /// no redirect.
+    /// Sends a request such as `Request::get("/api/orders").body("")`, and returns the whole response as text. It adds
+    /// no credentials, and follows no redirect.
     pub async fn request(&self, node: usize, request: Request<impl Into<Vec<u8>>>) -> Response<String> {
         let (head, body) = request.into_parts();
         let body: Vec<u8> = body.into();
@@ -198,20 +204,23 @@ impl<T: Send + Sync + 'static> Cluster<T> {
         assert!(report["rejected"].as_array().is_none_or(Vec::is_empty), "quotes were rejected: {report}");
     }
 
-    /// Runs a call on all nodes, like `tickwire call`. Each result has the keys `node`, `result`, and `answer` or `message`.
+    /// Runs a call on all nodes, like `tickwire call`. Each result has the keys `node`, `result`, and `answer` or
+    /// `message`.
     pub async fn call(&self, node: usize, name: &str, arguments: Value) -> Vec<Value> {
         let path = format!("/calls/{name}?deadline_ms={}", crate::PATIENCE.as_millis() / 2);
         list(&send(self.admin(node, Method::POST, &path).json(&arguments)).await, "nodes")
     }
 
-    /// The rows of `tickwire observe VIEW --json` for the whole cluster. Views are `tasks`, `events`, `nodes` and so on.
+    /// The rows of `tickwire observe VIEW --json` for the whole cluster. Views are `tasks`, `events`, `nodes` and so
+    /// on.
     pub async fn observe(&self, node: usize, view: &str) -> Vec<Value> {
         list(&send(self.admin(node, Method::GET, &format!("/observe/{view}?limit=1000"))).await, "rows")
     }
 
-    /// The value of a series in the `/metrics` of a node, such as `orders_total{side="buy"}`. Labels that you have added are sorted by name.
+    /// The value of a series in the `/metrics` of a node, such as `orders_total{side="buy"}`. Labels that you have
+    /// added are sorted by name.
     ///
-    /// Own metrics and `tickwire_app_…` belong to this node. Most others count for the whole process.
+    /// Your metrics and `tickwire_app_…` belong to this node. Most others count for the whole process.
     pub async fn metric(&self, node: usize, series: &str) -> Option<f64> {
         let text = send(self.admin(node, Method::GET, "/metrics")).await;
         text.lines().find_map(|line| line.strip_prefix(series)?.strip_prefix(' ')?.parse().ok())

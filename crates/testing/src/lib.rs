@@ -1,7 +1,7 @@
 //! Starts a cluster of your Tickwire program inside a test.
 //!
-//! The nodes run in the process of the test, on free ports of the loopback address. A simulated network links them. Each one has its own value and
-//! its own metrics.
+//! The nodes run in the process of the test, on free ports of the loopback address. A simulated network links them.
+//! Each one has its own value and its own metrics.
 //!
 //! ```text
 //! #[tokio::test]
@@ -34,7 +34,8 @@ pub const KEY: &str = "key-of-the-test-cluster";
 /// How long a test waits for anything.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Starts this number of nodes, and waits until all are ready. `app` is called once for each node. Their names are `n0`, `n1` and so on.
+/// Starts this number of nodes, and waits until all are ready. `app` is called once for each node. Their names are
+/// `n0`, `n1` and so on.
 pub async fn start<T: Send + Sync + 'static>(nodes: usize, app: impl Fn() -> App<T>) -> Cluster<T> {
     start_with(nodes, &[], app).await
 }

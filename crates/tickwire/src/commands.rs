@@ -1,14 +1,16 @@
-//! The command line of a program with own code.
+//! The command line of a program with custom code.
 
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 use tickwire_commands::{
-    EXIT_CODES, call, check, cluster, config, failure::Failure, run_async, serve, store, token, version,
+    EXIT_CODES, check, cluster, config, failure::Failure, run_async, serve, store, token, version,
 };
 use tickwire_custom::Program;
+use tickwire_custom_commands as call;
 
-/// A Tickwire node with custom code. In the examples below each command, write the name of this program in place of `tickwire`.
+/// A Tickwire node with custom code. In the examples below each command, write the name of this program in place of
+/// `tickwire`.
 #[derive(Debug, Parser)]
 #[command(version, propagate_version = true, max_term_width = 100, arg_required_else_help = true)]
 #[command(after_help = EXIT_CODES)]

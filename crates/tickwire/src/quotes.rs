@@ -1,4 +1,4 @@
-//! Adds work on quotes to a program.
+//! Adds quote functions to a program.
 
 use serde::{Serialize, de::DeserializeOwned};
 use tickwire_custom::QuotesEntry;
@@ -6,11 +6,14 @@ use tickwire_custom::QuotesEntry;
 use crate::{App, Error, Update, app::typed};
 
 impl<T: Send + Sync + 'static> App<T> {
-    /// Adds a function that follows one symbol (`EURUSD`) or all symbols with a prefix (`EUR*`). The node that owns a symbol calls it.
+    /// Adds a function that follows one symbol (`EURUSD`) or all symbols with a prefix (`EUR*`). The node that owns a
+    /// symbol calls it.
     ///
-    /// - **It may be slow.** It has its own thread with a low priority. Updates that wait for it are [merged](Update::n).
-    /// - **`S` is the state of one symbol.** It moves with the symbol to other nodes, as JSON of at most 1 MiB. After a panic, or a crash of the
-    ///   node, the symbol begins [again](Update::is_first) with the default. An error is reported, and the state stays.
+    /// - **It may be slow.** It has its own thread with a low priority. Updates that wait for it are
+    ///   [conflated](Update::n).
+    /// - **`S` is the state of one symbol.** It moves with the symbol to other nodes, as JSON of at most 1 MiB. After a
+    ///   panic, or a crash of the node, the symbol begins [again](Update::is_first) with the default. An error is
+    ///   reported, and the state stays.
     /// - It does not get the quotes of [`Node::publish`](crate::Node::publish).
     ///
     /// ```no_run

@@ -7,12 +7,14 @@ use tickwire_custom::{ConnectEntry, RouteAccess, RoutesEntry};
 use crate::{App, Credentials, Error, Login, app::typed, axum::Router};
 
 impl<T: Send + Sync + 'static> App<T> {
-    /// Adds routes to the port `listen.http`. Callers need a token, an API key, or a login of the [connect hook](Self::connect).
+    /// Adds routes to the port `listen.http`. Callers need a token, an API key, or a login of the
+    /// [connect hook](Self::connect).
     ///
-    /// The state of the router is your value. Handlers can also take the [`Node`](crate::Node) and the [`Caller`](crate::Caller), and return an
-    /// [`Error`]. They run on the threads of own code.
+    /// The state of the router is your application value. Handlers can also take the [`Node`](crate::Node) and the
+    /// [`Caller`](crate::Caller), and return an [`Error`]. They run on the `app` pool of threads.
     ///
-    /// A node refuses to start with a route below `/v1`, `/udf`, `/demo` or `/mqtt`, or at the path of a socket. Routes can replace the built-in page.
+    /// A node refuses to start with a route below `/v1`, `/udf`, `/demo` or `/mqtt`, or at the path of a socket. Routes
+    /// can replace the built-in page.
     ///
     /// ```no_run
     /// use tickwire::{App, Caller, Node, axum::{Router, routing::get}};
@@ -27,8 +29,8 @@ impl<T: Send + Sync + 'static> App<T> {
         self.add_routes(router, RouteAccess::Credentials)
     }
 
-    /// Adds [routes](Self::routes) that anyone may call, such as a login. Credentials are checked only if a handler takes the
-    /// [`Caller`](crate::Caller).
+    /// Adds [routes](Self::routes) that anyone may call, such as a login. Credentials are checked only if a handler
+    /// takes the [`Caller`](crate::Caller).
     pub fn open_routes(self, router: Router<Arc<T>>) -> Self {
         self.add_routes(router, RouteAccess::Open)
     }
@@ -40,8 +42,8 @@ impl<T: Send + Sync + 'static> App<T> {
 
     /// Sets the function that identifies clients by a cookie or an opaque token, like `connect/3` of Phoenix.
     ///
-    /// It is asked for each new socket, for each read of the HTTP API, and for each request to your [routes](Self::routes). It is not asked for a
-    /// client with a valid API key.
+    /// It is asked for each new socket, for each read of the HTTP API, and for each request to your
+    /// [routes](Self::routes). It is not asked for a client with a valid API key.
     ///
     /// | result | effect |
     /// | --- | --- |

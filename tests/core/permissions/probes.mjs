@@ -426,6 +426,6 @@ export const EXEMPT = {
   "service v1alpha": "is its earlier version",
   'computed &format!("/{name}/{{*rest}}")': "mounts reflection",
   'computed &format!("/{service}/{name}")': "mounts the gRPC methods, which are listed one by one",
-  "endpoint UserCode": "the routes of custom code, which the program itself authorizes",
+  "endpoint CustomCode": "the routes of custom code, which the program itself authorizes",
   "mount path": "retries the routes without empty path segments",
 };

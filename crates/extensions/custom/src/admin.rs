@@ -20,7 +20,7 @@ use tickwire_node::{
 use tickwire_runtime::telemetry::truncated;
 
 use super::{
-    Answer, UserCode,
+    Answer, CustomCode,
     calls::{BYTES_MAX, CallRequest, ask_nodes, node_names},
 };
 
@@ -49,14 +49,14 @@ struct NodeResult {
     message: Option<String>,
 }
 
-pub(super) fn routes(code: Option<Arc<UserCode>>) -> Router<Arc<Observer>> {
+pub(super) fn routes(code: Option<Arc<CustomCode>>) -> Router<Arc<Observer>> {
     Router::new().route("/calls/{name}", post(run)).route_layer(Extension(code))
 }
 
-/// A call can do whatever the program does, so it needs a key on loopback too.
+/// A call can do anything that the program can, so it needs an API key even on loopback.
 async fn run(
     State(state): State<Arc<Observer>>,
-    Extension(code): Extension<Option<Arc<UserCode>>>,
+    Extension(code): Extension<Option<Arc<CustomCode>>>,
     Path(name): Path<String>,
     params: Result<Query<CallParams>, QueryRejection>,
     headers: HeaderMap,
@@ -64,13 +64,16 @@ async fn run(
 ) -> Result<Response, HttpProblem> {
     let operator = state.settings.load().auth.identify_request(&headers).await?;
     operator.may_administer()?;
+
     let Query(params) = params.map_err(|error| HttpProblem::bad_request("invalid_params", error.body_text()))?;
     let arguments = body::read(&headers, body, BYTES_MAX).await?;
     let arguments = if arguments.is_empty() { Bytes::from_static(b"null") } else { arguments };
+
     // The arguments can be secret.
     tracing::info!(call = truncated(&name), key = operator.name().map(|name| &**name), "an operator runs a call");
     let deadline = params.deadline_ms.map_or(DEADLINE, Duration::from_millis);
     let request = CallRequest { name, arguments, deadline, by_operator: true, trace: None };
+
     let peers = &state.peers;
     let nodes = params.node.map_or_else(|| node_names(peers), |node| vec![node]);
     let answers = ask_nodes(peers, code.as_ref(), nodes, Ok(request)).await;

@@ -1,4 +1,4 @@
-//! Calls of own functions on one node or on all.
+//! Calls of custom functions on one node or on all.
 
 use std::{fmt, future::ready, sync::Arc, time::Duration};
 
@@ -16,15 +16,16 @@ use tickwire_runtime::{cluster::find_node, telemetry, telemetry::truncated};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{
-    Error, Node, OwnFuture, UserCode, Value,
+    AppValue, CustomCode, CustomFuture, Error, Node,
     error::{CRASHED, FAILED, REFUSED},
-    life, metrics, spans,
+    lifecycle, metrics, spans,
 };
 
-/// The most calls that run on a node at the same time. It is far below the number of requests that a link serves, so others always have room.
+/// The most calls that run on a node at the same time. It is far below the number of requests that a link serves, so
+/// others always have room.
 pub(super) const RUNNING_MAX: usize = 1_024;
 
-/// The size of the arguments, and of an answer. A far larger message would break the link.
+/// The maximum size of the arguments, and of a response. A far larger message would break the link between two nodes.
 pub(crate) const BYTES_MAX: usize = 1 << 20;
 
 const MESSAGE_BYTES_MAX: usize = 4 << 10;
@@ -36,13 +37,14 @@ const TOO_LARGE: &str = "call_too_large";
 const TIMEOUT: &str = "timeout";
 const UNREACHABLE: &str = "unreachable";
 
-/// The codes that a node answers with.
+/// The error codes that a node can send in response to a call.
 pub(super) const CODES: [&str; 9] =
     [UNKNOWN_CALL, INVALID_ARGUMENTS, TOO_LARGE, TIMEOUT, UNREACHABLE, "busy", CRASHED, REFUSED, FAILED];
 
 /// The arguments of a function that nodes call on each other. They travel as JSON, and so does the answer.
 ///
-/// During a rolling restart, old and new programs call each other. So give new fields `#[serde(default)]`, and a call with a new meaning a new name.
+/// During a rolling restart, old and new programs call each other. So give new fields `#[serde(default)]`, and a call
+/// with a new meaning a new name.
 pub trait Call: Serialize + DeserializeOwned + Send + Sync + 'static {
     /// The name, which is unique in the program.
     const NAME: &'static str;
@@ -69,24 +71,28 @@ pub struct Answer<T> {
 pub struct CallEntry {
     pub(super) name: &'static str,
     is_for_operators: bool,
-    run: Arc<dyn Fn(Value, Bytes) -> OwnFuture<Bytes> + Send + Sync>,
+    run: Arc<dyn Fn(AppValue, Bytes) -> CustomFuture<Bytes> + Send + Sync>,
 }
 
 /// A call on its way to a node.
 #[derive(Debug, Clone)]
 pub struct CallRequest {
+    /// The [name](Call::NAME) of the function.
     pub name: String,
-    /// JSON.
+    /// The arguments as JSON.
     pub arguments: Bytes,
+    /// How long the function may run.
     pub deadline: Duration,
+    /// Whether it comes from `tickwire call`.
     pub by_operator: bool,
+    /// The caller's span, if it is traced.
     pub trace: Option<TraceContext>,
 }
 
 impl CallEntry {
-    /// Gives a function its arguments from JSON, and turns its answer into JSON.
-    pub fn new<C: Call>(answer: impl Fn(Value, C) -> OwnFuture<C::Answer> + Send + Sync + 'static) -> Self {
-        let run = move |value, arguments: Bytes| -> OwnFuture<Bytes> {
+    /// Wraps a function, so that its arguments and its result are JSON.
+    pub fn new<C: Call>(answer: impl Fn(AppValue, C) -> CustomFuture<C::Answer> + Send + Sync + 'static) -> Self {
+        let run = move |value, arguments: Bytes| -> CustomFuture<Bytes> {
             let call = serde_json::from_slice(&arguments);
             let answer = call.map(|call| answer(value, call));
             Box::pin(async move {
@@ -104,7 +110,8 @@ impl fmt::Debug for CallEntry {
     }
 }
 
-/// Reports wrong arguments. The parser repeats values, which can be secret. So the log gets only their position, and the caller no string.
+/// Reports invalid arguments. The parser's message quotes values, which can be secret. So the log gets only the
+/// position of the error, and the caller gets the message without quoted strings.
 fn invalid_arguments(name: &str, error: &serde_json::Error) -> Error {
     let position = format_args!("{name}: line {}, column {} of the arguments", error.line(), error.column());
     telemetry::refused(INVALID_ARGUMENTS, "work of custom code refused", &position);
@@ -116,12 +123,13 @@ fn invalid_arguments(name: &str, error: &serde_json::Error) -> Error {
     Error::new(INVALID_ARGUMENTS, format!("the arguments have another form: {text}"))
 }
 
-/// The error of a function. Codes such as `busy` would tell the caller that the function has not run.
+/// Maps the error of a function to `refused` or `failed`. Codes such as `busy` would wrongly tell the caller that the
+/// function has not run.
 fn of_function(error: Error) -> Error {
     if error.code() == REFUSED { error } else { Error::new(FAILED, error.to_string()) }
 }
 
-/// Cuts the message of an error, which travels between nodes too.
+/// Shortens the message of an error, because it is sent to other nodes.
 fn shortened(error: &Error) -> Error {
     let code = CODES.into_iter().find(|code| *code == error.code()).unwrap_or(FAILED);
     let message = error.to_string();
@@ -136,23 +144,22 @@ fn to_json(value: &impl Serialize) -> Result<Bytes, Error> {
     Ok(json.into())
 }
 
-pub(super) fn register(user_code: Option<Arc<UserCode>>, handlers: &mut Handlers) {
-    handlers.serve(move |_, request: CallRequest| serve(user_code.as_ref(), request));
+pub(super) fn register(code: Option<Arc<CustomCode>>, handlers: &mut Handlers) {
+    handlers.serve(move |_, request: CallRequest| serve(code.as_ref(), request));
 }
 
 /// Runs a call on this node. The function is dropped when the deadline passes.
-fn serve(user_code: Option<&Arc<UserCode>>, request: CallRequest) -> BoxFuture<'static, Result<Bytes, Error>> {
+fn serve(code: Option<&Arc<CustomCode>>, request: CallRequest) -> BoxFuture<'static, Result<Bytes, Error>> {
     let is_meant = |entry: &&CallEntry| entry.name == request.name && (entry.is_for_operators || !request.by_operator);
-    let Some((user_code, entry)) =
-        user_code.and_then(|user_code| Some((user_code, user_code.program.calls.iter().find(is_meant)?)))
-    else {
+    let Some((code, entry)) = code.and_then(|code| Some((code, code.program.calls.iter().find(is_meant)?))) else {
         let whom = if request.by_operator { " for operators" } else { "" };
         let message = format!("the program of the node has no call {:?}{whom}", truncated(&request.name));
         return ready(Err(Error::reported(UNKNOWN_CALL, message))).boxed();
     };
+
     let deadline = request.deadline.min(DEADLINE_MAX);
-    let started = user_code.start_call(entry, request);
-    let metrics = Arc::clone(&user_code.metrics);
+    let started = code.start_call(entry, request);
+    let metrics = Arc::clone(&code.metrics);
     let name = entry.name;
     async move {
         let answered = async { started?.await.unwrap_or_else(|_| Err(Error::new(UNREACHABLE, "the node stops"))) };
@@ -165,7 +172,7 @@ fn serve(user_code: Option<&Arc<UserCode>>, request: CallRequest) -> BoxFuture<'
     .boxed()
 }
 
-impl UserCode {
+impl CustomCode {
     fn start_call(
         &self,
         entry: &CallEntry,
@@ -174,9 +181,11 @@ impl UserCode {
         if self.stopping.is_cancelled() {
             return Err(Error::busy("the node stops"));
         }
+
         let permit = Arc::clone(&self.call_permits).try_acquire_owned();
         let permit = permit.map_err(|_| Error::busy(format!("{RUNNING_MAX} calls are running on the node")))?;
         let value = self.value()?;
+
         let running = self.functions.get("call", entry.name).begin();
         let run = Arc::clone(&entry.run);
         let span = request.trace.and_then(|cause| self.begin_span(entry.name, Some(cause)));
@@ -196,12 +205,12 @@ fn not_answered(error: CallError) -> Error {
 /// Sends a call to a node, which may be this one.
 fn ask(
     peers: &PeerClient,
-    user_code: Option<&Arc<UserCode>>,
+    code: Option<&Arc<CustomCode>>,
     node: &NodeId,
     request: &CallRequest,
 ) -> BoxFuture<'static, Result<Bytes, Error>> {
     if node == peers.local() {
-        return serve(user_code, request.clone());
+        return serve(code, request.clone());
     }
     let answer = peers.ask(node, request, request.deadline.min(DEADLINE_MAX));
     async move { answer.await.map_err(not_answered)? }.boxed()
@@ -210,14 +219,14 @@ fn ask(
 /// Sends a call to the nodes with these names at once.
 pub(crate) async fn ask_nodes(
     peers: &PeerClient,
-    user_code: Option<&Arc<UserCode>>,
+    code: Option<&Arc<CustomCode>>,
     nodes: Vec<String>,
     request: Result<CallRequest, Error>,
 ) -> Vec<Answer<Bytes>> {
     let answer = |node: String| {
         let id = find_node(peers, &node);
         let id = id.ok_or_else(|| Error::new(UNREACHABLE, format!("there is no node {:?}", truncated(&node))));
-        let asked = request.as_ref().map_err(Error::clone).and_then(|request| Ok(ask(peers, user_code, &id?, request)));
+        let asked = request.as_ref().map_err(Error::clone).and_then(|request| Ok(ask(peers, code, &id?, request)));
         async move { Answer { node, result: async { asked?.await }.await } }
     };
     join_all(nodes.into_iter().map(answer).collect::<Vec<_>>()).await
@@ -229,7 +238,8 @@ pub(crate) fn node_names(peers: &PeerClient) -> Vec<String> {
 }
 
 impl Node {
-    /// Runs a call on the node with this name, which may be this one. When the deadline passes, the function is dropped at its next `.await`.
+    /// Runs a call on the node with this name, which may be this one. When the deadline passes, the function is dropped
+    /// at its next `.await`.
     ///
     /// # Errors
     /// | code | meaning | has the function run? |
@@ -260,7 +270,8 @@ impl Node {
         let trace = spans::current();
         let request =
             |arguments| CallRequest { name: C::NAME.to_owned(), arguments, deadline, by_operator: false, trace };
-        let request = life::needs_cluster("a call").and_then(|()| to_json(call)).map(request);
+        let request = lifecycle::needs_cluster("a call").and_then(|()| to_json(call)).map(request);
+
         let answers = ask_nodes(&self.0.core.peers, Some(&self.0), nodes, request).await;
         let read = |json: Bytes| {
             serde_json::from_slice(&json).map_err(|error| Error::from(format!("the answer has another form: {error}")))

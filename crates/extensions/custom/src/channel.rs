@@ -1,4 +1,4 @@
-//! Own channels: their interface, and how the socket workers call them.
+//! Custom channels: their interface, and how the socket workers call them.
 
 use std::{fmt, sync::Arc, time::Instant};
 
@@ -14,19 +14,20 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{
-    AsyncChannel, ChannelEntry, Client, Error, OwnFuture, Payload, UserCode,
+    AsyncChannel, ChannelEntry, Client, CustomCode, CustomFuture, Error, Payload,
     async_channel::{ChannelTask, ClientEvent, NewTask},
     function::{Function, Running, WORKER_LIMIT},
 };
 
-/// One client on one topic. Its fields are the data of this client. It is dropped when the client leaves, for whatever reason.
+/// One client on one topic. Its fields are the data of this client. It is dropped when the client leaves, for whatever
+/// reason.
 ///
 /// This is the cheapest kind of channel. One that waits, subscribes or filters broadcasts is an [`AsyncChannel`].
 pub trait Channel: Send + 'static {
     /// Handles an event of the client. Events arrive in the order in which they were sent.
     ///
-    /// It runs on a thread that serves many sockets, so it must not block. Slow work belongs in [`Reply::later`]. After a panic, only this channel
-    /// ends, and its client joins again.
+    /// It runs on a thread that serves many sockets, so it must not block. Slow work belongs in [`Reply::later`]. After
+    /// a panic, only this channel ends, and its client joins again.
     ///
     /// # Errors
     /// An error becomes an error reply, and the channel continues.
@@ -39,7 +40,7 @@ pub struct Joined {
     response: Option<Payload>,
 }
 
-/// The place at which the events of a client are handled.
+/// Where the events of a client are handled: on the socket's worker, or in a task.
 enum Handler<Task> {
     Worker(Box<dyn Channel>),
     Task(Task),
@@ -70,7 +71,7 @@ pub struct Reply(Timing);
 enum Timing {
     Never,
     Now(Status, Payload),
-    Later(OwnFuture<Reply>),
+    Later(CustomFuture<Reply>),
 }
 
 impl Reply {
@@ -89,10 +90,12 @@ impl Reply {
         Self(Timing::Never)
     }
 
-    /// Replies with the result of a future, which runs on the threads of own code. The channel handles further events in the meantime, **so later
-    /// events can overtake this one**. [`AsyncChannel::handle_in`] keeps their order. The future continues if the client leaves.
+    /// Replies with the result of a future, which runs on the threads of custom code. The channel handles further
+    /// events in the meantime, **so later events can overtake this one**. [`AsyncChannel::handle_in`] keeps their
+    /// order. The future continues if the client leaves.
     ///
-    /// If 1,024 replies of this channel or 65,536 futures of the node are pending, the future is dropped, and the client gets the reason `busy`.
+    /// If 1,024 replies of this channel or 65,536 futures of the node are pending, the future is dropped, and the
+    /// client gets the reason `busy`.
     pub fn later(reply: impl Future<Output = Result<Self, Error>> + Send + 'static) -> Self {
         Self(Timing::Later(Box::pin(reply)))
     }
@@ -114,57 +117,49 @@ impl fmt::Debug for Reply {
     }
 }
 
-/// Serves the topics of one own channel.
-pub(crate) struct UserCodeKind {
-    user_code: Arc<UserCode>,
+/// Serves the topics of one custom channel.
+pub(crate) struct CustomKind {
+    code: Arc<CustomCode>,
     entry: ChannelEntry,
     function: Arc<Function>,
     gate: Gate,
 }
 
-impl UserCodeKind {
+impl CustomKind {
     /// The channel with this index in the program.
-    pub(crate) fn new(user_code: &Arc<UserCode>, index: usize, gate: Gate) -> Self {
-        let entry = user_code.program.channels[index].clone();
-        Self {
-            user_code: Arc::clone(user_code),
-            function: user_code.functions.get("channel", entry.pattern),
-            entry,
-            gate,
-        }
+    pub(crate) fn new(code: &Arc<CustomCode>, index: usize, gate: Gate) -> Self {
+        let entry = code.program.channels[index].clone();
+        Self { code: Arc::clone(code), function: code.functions.get("channel", entry.pattern), entry, gate }
     }
 }
 
-impl Kind for UserCodeKind {
+impl Kind for CustomKind {
     fn join(&self, JoinRequest { topic, params, socket, handle }: JoinRequest) -> Joining {
-        let client = Client::new(Arc::clone(&self.user_code), handle.clone(), &socket);
-        // The client is a member before the program reads any data for it, so it learns of each broadcast that it misses afterwards.
-        let member =
-            self.user_code.core.rooms.rules.join(0, &topic, Instant::now(), move || handle.interrupt(), |_| ());
-        let (Ok(value), MaybeReady::Ready(((), member))) = (self.user_code.value(), member) else {
+        let client = Client::new(Arc::clone(&self.code), handle.clone(), &socket);
+        // The client becomes a member before the join function reads any data for it. So if it misses a later
+        // broadcast, it is told.
+        let member = self.code.core.rooms.rules.join(0, &topic, Instant::now(), move || handle.interrupt(), |_| ());
+        let (Ok(value), MaybeReady::Ready(((), member))) = (self.code.value(), member) else {
             return Refusal::reason("busy").into();
         };
+
         let join = Arc::clone(&self.entry.join);
         let joiner = client.clone();
         let mut decision = Box::pin(async move {
-            joiner.user_code.leaving.wait_for(&joiner).await;
+            joiner.code.leaving.wait_for(&joiner).await;
             join(value, joiner, Payload(params)).await
         });
-        let joining = UserCodeChannel {
-            channel: None,
-            client,
-            function: self.function.begin(),
-            gate: self.gate,
-            _member: member,
-        };
-        // Most joins wait for nothing. They need no other thread, so a blocked call does not delay them.
-        let _runtime = self.user_code.threads.handle.enter();
+        let joining =
+            CustomChannel { channel: None, client, function: self.function.begin(), gate: self.gate, _member: member };
+        // Most join functions never wait, so the first poll happens here. They are then not delayed by code that blocks
+        // the `app` pool.
+        let _runtime = self.code.threads.handle.enter();
         match self.function.call(WORKER_LIMIT, || decision.as_mut().now_or_never()) {
             Ok(Some(decision)) => joining.decide(decision).into(),
             Err(crashed) => joining.decide(Err(crashed)).into(),
             Ok(None) => {
-                let Ok(permit) = self.user_code.job_permit() else { return Refusal::reason("busy").into() };
-                let decided = AbortOnDropHandle::new(self.user_code.spawn(async move {
+                let Ok(permit) = self.code.job_permit() else { return Refusal::reason("busy").into() };
+                let decided = AbortOnDropHandle::new(self.code.spawn(async move {
                     let _permit = permit;
                     let decision = joining.function.run(decision).await;
                     joining.decide(decision)
@@ -175,7 +170,7 @@ impl Kind for UserCodeKind {
     }
 }
 
-struct UserCodeChannel {
+struct CustomChannel {
     /// `None` until the join is accepted.
     channel: Option<Handler<ChannelTask>>,
     client: Client,
@@ -184,7 +179,7 @@ struct UserCodeChannel {
     _member: RoomGuard,
 }
 
-impl UserCodeChannel {
+impl CustomChannel {
     fn decide(mut self, decision: Result<Joined, Error>) -> Result<channels::Joined, Refusal> {
         let Joined { channel, response } = decision.map_err(|error| self.refusal(&error))?;
         let intercepts = matches!(&channel, Handler::Task(task) if task.intercepts);
@@ -194,9 +189,10 @@ impl UserCodeChannel {
             }
             Handler::Worker(channel) => {
                 self.channel = Some(Handler::Worker(channel));
-                self.client.mailbox.disuse().map_err(|error| self.refusal(&error))?;
+                self.client.mailbox.disable().map_err(|error| self.refusal(&error))?;
             }
         }
+
         let response = response.map_or_else(channels::Payload::empty, |response| response.0);
         let joined = channels::Joined::new(self).reply(response);
         Ok(if intercepts { joined.without_broadcasts() } else { joined })
@@ -208,19 +204,19 @@ impl UserCodeChannel {
     }
 }
 
-/// The reply to an event that is answered on the threads of own code.
+/// The reply to an event that is answered on the threads of custom code.
 pub(super) struct PendingReply {
     reserved: ReservedReply,
-    /// The work continues after a leave, so the limit of the channel alone would not bound the memory.
+    /// The work continues after the client has left, so the channel's own limit would not bound the memory.
     _permit: OwnedSemaphorePermit,
 }
 
 impl PendingReply {
     /// `None` if the event has been refused with `busy`.
-    fn reserve(user_code: &UserCode, bytes: usize, context: &mut Context<'_>) -> Option<Self> {
+    fn reserve(code: &CustomCode, bytes: usize, context: &mut Context<'_>) -> Option<Self> {
         let reserved =
             context.reserve_reply().ok_or_else(|| Error::busy("too many replies of a custom channel are pending"));
-        let pending = reserved.and_then(|reserved| Ok(Self { reserved, _permit: user_code.job_permit_for(bytes)? }));
+        let pending = reserved.and_then(|reserved| Ok(Self { reserved, _permit: code.job_permit_for(bytes)? }));
         pending.inspect_err(|busy| context.reply(Status::Error, busy.to_reply().0)).ok()
     }
 
@@ -236,8 +232,8 @@ impl PendingReply {
         }
     }
 
-    fn defer(self, reply: OwnFuture<Reply>, client: Client, function: Arc<Function>) {
-        drop(Arc::clone(&client.user_code).spawn(async move {
+    fn defer(self, reply: CustomFuture<Reply>, client: Client, function: Arc<Function>) {
+        drop(Arc::clone(&client.code).spawn(async move {
             match function.run(reply).await {
                 Err(error) if error.is_panic => client.handle.interrupt(),
                 result => self.answer(result, &client, &function),
@@ -253,7 +249,7 @@ fn timing(function: &Function, result: Result<Reply, Error>) -> Timing {
     })
 }
 
-impl channels::Channel for UserCodeChannel {
+impl channels::Channel for CustomChannel {
     fn handle(&mut self, event: &str, payload: &channels::Payload, context: &mut Context<'_>) -> Flow {
         // Checked for each message, because a client can replace its token while it is connected.
         if !self.gate.may_write(context.socket(), context.topic()) {
@@ -261,27 +257,29 @@ impl channels::Channel for UserCodeChannel {
             context.reply(Status::Error, reason_payload("unauthorized"));
             return Flow::Continue;
         }
+
         let Self { channel, client, function, .. } = self;
         let payload = Payload(payload.clone());
         let channel = match channel {
             Some(Handler::Worker(channel)) => channel,
             Some(Handler::Task(task)) => {
-                if let Some(reply) = PendingReply::reserve(&client.user_code, payload.bytes().len(), context) {
+                if let Some(reply) = PendingReply::reserve(&client.code, payload.bytes().len(), context) {
                     task.send(client, ClientEvent { name: event.to_owned(), payload, reply });
                 }
                 return Flow::Continue;
             }
             None => return Flow::Continue,
         };
+
         let handled = {
-            let _runtime = client.user_code.threads.handle.enter();
+            let _runtime = client.code.threads.handle.enter();
             function.call(WORKER_LIMIT, || channel.handle(event, &payload, client))
         };
         match handled.map(|result| timing(function, result)) {
             Ok(Timing::Never) => {}
             Ok(Timing::Now(status, response)) => context.reply(status, response.0),
             Ok(Timing::Later(reply)) => {
-                if let Some(pending) = PendingReply::reserve(&client.user_code, 0, context) {
+                if let Some(pending) = PendingReply::reserve(&client.code, 0, context) {
                     pending.defer(reply, client.clone(), Arc::clone(function));
                 }
             }
@@ -291,13 +289,13 @@ impl channels::Channel for UserCodeChannel {
     }
 }
 
-impl Drop for UserCodeChannel {
+impl Drop for CustomChannel {
     fn drop(&mut self) {
         self.client.mailbox.leave();
         self.client.tracking.end();
         match self.channel.take() {
             Some(Handler::Worker(channel)) => {
-                let _runtime = self.client.user_code.threads.handle.enter();
+                let _runtime = self.client.code.threads.handle.enter();
                 // A panic has been reported.
                 let _ = self.function.call(WORKER_LIMIT, || drop(channel));
             }

@@ -1,4 +1,4 @@
-//! The handle through which own code reaches the client of a channel.
+//! The handle through which custom code reaches the client of a channel.
 
 use std::{
     fmt,
@@ -12,30 +12,33 @@ use tickwire_auth::Principal;
 use tickwire_channels::{ChannelHandle, HandleError, SocketInfo, Stop};
 use tickwire_devices::effects::check_event;
 
-use super::{Caller, Error, Payload, UserCode, async_channel::Mailbox, presence::Tracking, subscriptions::EventQueue};
+use super::{
+    Caller, CustomCode, Error, Payload, async_channel::Mailbox, presence::Tracking, subscriptions::EventQueue,
+};
 
 type Sender = (Arc<Principal>, SocketAddr);
 
 /// A client on one topic. Cloning is cheap, so a task can keep it and push events later.
 #[derive(Clone)]
 pub struct Client {
-    pub(super) user_code: Arc<UserCode>,
+    pub(super) code: Arc<CustomCode>,
     pub(super) handle: ChannelHandle,
-    /// A socket counts towards the limits as long as this data exists, so a task must not keep it.
+    /// Weak, because a socket counts towards the connection limits for as long as this data exists.
     pub(super) socket: Weak<SocketInfo>,
     user: Option<Arc<str>>,
-    /// The credentials and the address at the end of an `AsyncChannel`, for the events that still wait.
+    /// The credentials and the address at the time when the client left an `AsyncChannel`, for the events that are
+    /// still queued.
     last_sender: Arc<OnceLock<Option<Sender>>>,
     pub(super) mailbox: Arc<Mailbox>,
     pub(super) tracking: Arc<Tracking>,
 }
 
 impl Client {
-    pub(super) fn new(user_code: Arc<UserCode>, handle: ChannelHandle, socket: &Arc<SocketInfo>) -> Self {
+    pub(super) fn new(code: Arc<CustomCode>, handle: ChannelHandle, socket: &Arc<SocketInfo>) -> Self {
         let user = gate::owner(socket).and_then(|owner| owner.principal().user().cloned());
-        let mailbox = Arc::new(Mailbox::new(EventQueue::of_channel(&user_code, handle.topic(), handle.origin())));
+        let mailbox = Arc::new(Mailbox::new(EventQueue::of_channel(&code, handle.topic(), handle.origin())));
         Self {
-            user_code,
+            code,
             handle,
             socket: Arc::downgrade(socket),
             user,
@@ -85,10 +88,12 @@ impl Client {
 
     /// Sends an event to this client. Pushes keep their order, and follow the reply to the join.
     ///
-    /// The pushes of `handle_in` come before its reply, as in Phoenix. In [`Channel::handle`](super::Channel::handle), the reply comes first.
+    /// The pushes of `handle_in` come before its reply, as in Phoenix. In [`Channel::handle`](super::Channel::handle),
+    /// the reply comes first.
     ///
     /// # Errors
-    /// `gone` if the channel has ended; `busy` if 4,096 pushes are waiting; `invalid_event` if the event begins with `phx_`.
+    /// `gone` if the channel has ended; `busy` if 4,096 pushes are waiting; `invalid_event` if the event begins with
+    /// `phx_`.
     pub fn push(&self, event: &str, payload: impl Into<Payload>) -> Result<(), Error> {
         check_event(event).map_err(Error::of_effect)?;
         let payload = payload.into().0;
@@ -101,7 +106,7 @@ impl Client {
     /// # Errors
     /// Those of [`Node::broadcast`](super::Node::broadcast).
     pub fn broadcast(&self, event: &str, payload: impl Into<Payload>) -> Result<(), Error> {
-        self.user_code.broadcast(self.handle.topic(), event, payload.into(), None)
+        self.code.broadcast(self.handle.topic(), event, payload.into(), None)
     }
 
     /// The same without this client.
@@ -109,10 +114,11 @@ impl Client {
     /// # Errors
     /// Those of [`Node::broadcast`](super::Node::broadcast).
     pub fn broadcast_from(&self, event: &str, payload: impl Into<Payload>) -> Result<(), Error> {
-        self.user_code.broadcast(self.handle.topic(), event, payload.into(), Some(self.handle.origin()))
+        self.code.broadcast(self.handle.topic(), event, payload.into(), Some(self.handle.origin()))
     }
 
-    /// Ends the channel after the running handler and the pushes so far. The client gets `phx_close`, and keeps its socket.
+    /// Ends the channel after the running handler and the pushes so far. The client gets `phx_close`, and keeps its
+    /// socket.
     pub fn close(&self) {
         if !self.mailbox.close() {
             self.stop();

@@ -1,17 +1,17 @@
-//! Long computations of own code.
+//! Long computations of custom code.
 
 use std::time::Duration;
 
 use tickwire_runtime::compute::Compute;
 
-use super::{Error, Node, UserCode, error::CRASHED};
+use super::{CustomCode, Error, Node, error::CRASHED, settings::CustomSettings};
 
 impl Node {
-    /// Runs a long computation on a thread with a low priority, where it delays no task, call or socket. It is reported under `name` if it panics,
-    /// or runs for longer than `deadline`.
+    /// Runs a long computation on a thread with a low priority, where it delays no task, call or socket. It is reported
+    /// under `name` if it panics, or runs for longer than `deadline`.
     ///
-    /// There are `runtime.app_threads` such threads, and further jobs wait. Nothing stops a job that has been accepted: it also runs after its
-    /// deadline, and if the future is dropped.
+    /// There are `runtime.app_threads` such threads, and further jobs wait. Nothing stops a job that has been accepted:
+    /// it also runs after its deadline, and if the future is dropped.
     ///
     /// # Errors
     /// `timeout` if there is no result within `deadline`; `busy` if 1,024 jobs are waiting; `crashed` after a panic.
@@ -31,14 +31,15 @@ impl Node {
     }
 }
 
-impl UserCode {
-    /// The threads start with the first job. The node has its own, because its documents must not wait for own code.
+impl CustomCode {
+    /// Starts the pool with the first job. It is separate from the node's own pool, so that shared documents never wait
+    /// for custom code.
     fn compute_threads(&self) -> Result<Compute, Error> {
         let mut compute = self.compute.lock();
         if let Some(compute) = &*compute {
             return Ok(compute.clone());
         }
-        let threads = self.core.settings.load().extra.app_threads;
+        let threads = self.core.settings.load().config.extension::<CustomSettings>().threads;
         Ok(compute.insert(Compute::start(threads)?).clone())
     }
 }

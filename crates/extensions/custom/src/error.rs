@@ -1,22 +1,25 @@
-//! The one error type of own code.
+//! The one error type of custom code.
 
 use std::{fmt, fmt::Write as _};
 
 use serde_json::json;
 use tickwire_devices::effects::EffectError;
 use tickwire_runtime::telemetry;
+use tickwire_workers::CloseReason;
 
 use super::Payload;
 
 /// Why something has failed: a stable [code](Self::code), and a message for people.
 ///
-/// `?` converts any other error and any text into one with the code `failed`. Its message reaches the log, operators and the callers on other
-/// nodes, but never a client. Use [`refused`](Self::refused) for a reason that clients may read.
+/// `?` converts any other error and any text into one with the code `failed`. Its message reaches the log, operators
+/// and the callers on other nodes, but never a client. Use [`refused`](Self::refused) for a reason that clients may
+/// read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Error {
     code: &'static str,
     message: String,
-    /// The function that has just run has panicked, and this has been reported. A function can also pass on the `crashed` of another one.
+    /// Whether the function that just ran has panicked, which has already been reported. The code `crashed` cannot
+    /// tell, because a function can also pass on the error of another one.
     pub(super) is_panic: bool,
 }
 
@@ -27,12 +30,14 @@ pub(super) const CRASHED: &str = "crashed";
 pub(super) const INVALID_PAYLOAD: &str = "invalid_payload";
 
 impl Error {
-    /// Refuses a join, an event or a call on purpose. A client gets the error reply `{"reason": reason}`. This does not count as a failure.
+    /// Refuses a join, an event or a call on purpose. A client gets the error reply `{"reason": reason}`. This does not
+    /// count as a failure.
     pub fn refused(reason: impl Into<String>) -> Self {
         Self::new(REFUSED, reason)
     }
 
-    /// The stable code, such as `refused`, `failed`, `busy` or `timeout`. Each function lists the codes that it returns.
+    /// The stable code, such as `refused`, `failed`, `busy` or `timeout`. Each function lists the codes that it
+    /// returns.
     #[must_use]
     pub fn code(&self) -> &str {
         self.code
@@ -49,12 +54,12 @@ impl Error {
         error
     }
 
-    /// The same for an effect.
+    /// The same for a message, command or quote that the node refuses.
     pub(super) fn of_effect(EffectError { code, message }: EffectError) -> Self {
         Self::reported(code, message)
     }
 
-    /// An effect has not reached its receiver, which is no refusal of the node.
+    /// A message or command has not reached its receiver. The node has refused nothing, so this is not logged.
     pub(super) fn of_receiver(EffectError { code, message }: EffectError) -> Self {
         Self::new(code, message)
     }
@@ -65,6 +70,11 @@ impl Error {
 
     pub(super) fn gone() -> Self {
         Self::new(GONE, "the channel has ended")
+    }
+
+    /// The end of a session.
+    pub(super) fn closed(reason: CloseReason) -> Self {
+        Self::new(reason.as_str(), format!("the session has ended: {reason}"))
     }
 
     /// The response of an error reply to a client.

@@ -1,4 +1,4 @@
-//! Publishes the events of own code as events of the cluster.
+//! Publishes the events of custom code as events of the cluster.
 
 use std::{
     collections::BTreeMap,
@@ -9,30 +9,26 @@ use std::{
 
 use parking_lot::Mutex;
 use tickwire_node::Core;
-use tickwire_runtime::{lifecycle::Tasks, telemetry::Throttle};
+use tickwire_runtime::telemetry::Throttle;
 use tickwire_topics::{events, room::Rooms};
-use tokio::runtime::Handle;
 
-use super::Node;
+use super::{Node, NodeRuntime};
 
 const DETAIL_BYTES_MAX: usize = 1_000;
 
 pub(super) struct Events {
     node: Arc<str>,
     rooms: Arc<Rooms>,
-    tasks: Tasks,
-    /// The node's runtime. Events also come from threads that have none, or a blocked one.
-    runtime: Handle,
+    node_runtime: NodeRuntime,
     throttles: Mutex<BTreeMap<&'static str, Throttle>>,
 }
 
 impl Events {
-    pub(super) fn new(core: &Core) -> Self {
+    pub(super) fn new(core: &Core, node_runtime: NodeRuntime) -> Self {
         Self {
             node: Arc::clone(&core.peers.local().name),
             rooms: Arc::clone(&core.rooms),
-            tasks: core.lifecycle.backend.clone(),
-            runtime: Handle::current(),
+            node_runtime,
             throttles: Mutex::default(),
         }
     }
@@ -41,8 +37,7 @@ impl Events {
     pub(super) fn publish(&self, name: &'static str, detail: &str, count: u64) {
         let detail = &detail[..detail.floor_char_boundary(DETAIL_BYTES_MAX)];
         let publish = events::publish_one(Arc::clone(&self.rooms), name, &self.node, detail, count);
-        let _runtime = self.runtime.enter();
-        self.tasks.spawn("app event", publish);
+        self.node_runtime.spawn("app event", publish);
     }
 }
 

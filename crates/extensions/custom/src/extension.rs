@@ -1,4 +1,4 @@
-//! Binds the ports of a program, starts and drains its code, and shows it to operators.
+//! Plugs custom code into a node: it opens the custom listeners, starts and drains the code, and shows it to operators.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use tickwire_access::{
     settings::{ActiveSettings, Route},
 };
 use tickwire_channels::Kind;
-use tickwire_config::{Settings, own_ports::OwnAddress};
+use tickwire_config::{Config, own_ports::OwnAddress};
 use tickwire_node::{
     Node,
     extension::{Extension, Phase, Registry},
@@ -23,7 +23,7 @@ use tickwire_node::{
 use tickwire_pubsub::requests::Handlers;
 use tickwire_runtime::tls::Alpn;
 
-use super::{ConnectionReport, OwnPort, Program, UserCode, UserCodeKind, admin, calls};
+use super::{ConnectionReport, CustomCode, CustomKind, CustomListener, Program, admin, calls};
 
 const TASKS: View = View {
     name: "tasks",
@@ -40,34 +40,45 @@ const TASKS: View = View {
     ],
 };
 
-/// A node without user code has this extension too, because operators and other nodes may send it calls.
+/// A node without custom code has this extension too, because operators and other nodes may send it calls.
 #[derive(Debug)]
-struct OptionalCode(Option<Arc<UserCode>>);
+struct CustomExtension(Option<Arc<CustomCode>>);
 
-/// Binds the configured ports that the program has.
-pub fn bind_ports(program: &Program, settings: &Settings) -> Result<Vec<(OwnAddress, Bound)>, BindError> {
-    let used = settings.own_ports.iter().filter(|set| program.ports.iter().any(|port| port.name == set.name));
+/// Binds the addresses of those configured listeners that the program has.
+///
+/// # Errors
+/// If an address cannot be bound.
+pub fn bind_listeners(program: &Program, config: &Config) -> Result<Vec<(OwnAddress, Bound)>, BindError> {
+    let used =
+        config.listen.custom.iter().filter(|set| program.listeners.iter().any(|listener| listener.name == set.name));
     used.map(|set| Ok((set.clone(), bind(&set.key(), set.address)?))).collect()
 }
 
-pub fn register(code: Option<Arc<UserCode>>, ports: Vec<(OwnAddress, Bound)>, node: &Node, registry: &mut Registry) {
+/// Adds the listeners, routes, channels, metrics and views of custom code to a node. `code` is `None` if the program
+/// adds nothing.
+pub fn register(
+    code: Option<Arc<CustomCode>>,
+    listeners: Vec<(OwnAddress, Bound)>,
+    node: &Node,
+    registry: &mut Registry,
+) {
     if let Some(code) = &code {
         code.set_disconnects(&node.disconnects);
         if !code.program.routes.is_empty() {
             registry.http.before.push(Arc::clone(code) as _);
         }
-        for (set, bound) in ports {
+        for (set, bound) in listeners {
             let kind = if set.has_tls { PortKind::with_tls("app_tls", Alpn::None) } else { PortKind::plain("app") };
             tracing::info!(port = set.key(), address = %bound.address, "listening for a custom protocol");
-            let port = OwnPort::find(code, &set.name);
-            registry.ports.extend(port.map(|port| Port::of_protocol(kind, bound, Arc::new(port), node)));
+            let listener = CustomListener::find(code, &set.name);
+            registry.ports.extend(listener.map(|listener| Port::of_protocol(kind, bound, Arc::new(listener), node)));
         }
     }
     registry.admin.push(admin::routes(code.clone()));
-    registry.extensions.push(Arc::new(OptionalCode(code)));
+    registry.extensions.push(Arc::new(CustomExtension(code)));
 }
 
-impl Extension for OptionalCode {
+impl Extension for CustomExtension {
     fn enter<'a>(&'a self, phase: Phase<'a>, node: &'a Arc<Node>) -> BoxFuture<'a, ()> {
         Box::pin(async move {
             let Some(code) = &self.0 else { return };
@@ -76,7 +87,7 @@ impl Extension for OptionalCode {
                 // The singletons move to other nodes.
                 Phase::Draining => code.draining.cancel(),
                 Phase::EndingPrograms(deadline) => {
-                    node.lifecycle.departure.step("own code", code.drain(deadline.left())).await
+                    node.lifecycle.departure.step("custom code", code.drain(deadline.left())).await
                 }
                 Phase::Ended => code.end(),
                 _ => {}
@@ -90,12 +101,12 @@ impl Extension for OptionalCode {
 
     fn channel(&self, settings: &ActiveSettings, route: Route) -> Option<Arc<dyn Kind>> {
         let Route::UserCode(index) = route else { return None };
-        let code = self.0.as_ref().expect("a program with channels has user code");
-        Some(Arc::new(UserCodeKind::new(code, index, Gate::of_own_channel(&settings.own_channels[index]))))
+        let code = self.0.as_ref().expect("a program with channels has custom code");
+        Some(Arc::new(CustomKind::new(code, index, Gate::of_own_channel(&settings.own_channels[index]))))
     }
 }
 
-impl Observable for OptionalCode {
+impl Observable for CustomExtension {
     fn metrics(&self, out: &mut String) {
         out.extend(self.0.as_ref().map(|code| code.render_metrics()));
     }
@@ -120,8 +131,9 @@ impl Observable for OptionalCode {
     }
 }
 
-/// A connection of an own port. No worker has it, so it has no number by which it could be disconnected.
-fn connection_row(ConnectionReport { port, peer, user, idle, age }: ConnectionReport) -> Row {
-    let client = format!("app.{port}");
+/// The row for a connection of a custom listener. No socket worker serves it, so it has no id by which it could be
+/// disconnected.
+fn connection_row(ConnectionReport { listener, peer, user, idle, age }: ConnectionReport) -> Row {
+    let client = format!("app.{listener}");
     row(json!({"address": peer, "user": user, "client": client, "idle_s": seconds(idle), "age_s": seconds(age)}))
 }

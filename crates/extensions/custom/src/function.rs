@@ -1,4 +1,4 @@
-//! Runs each piece of own code under its name, and reports its errors, its panics, and when it blocks its thread.
+//! Runs each piece of custom code under its name, and reports its errors, its panics, and when it blocks its thread.
 
 use std::{
     collections::BTreeMap,
@@ -21,23 +21,23 @@ use serde_json::{Value, json};
 use tickwire_runtime::telemetry::Throttle;
 
 use super::{
-    Error, UserCode,
+    CustomCode, Error,
     error::{CRASHED, FAILED},
     events::Events,
     metrics,
     metrics::Metrics,
 };
 
-/// How long own code may keep a socket worker.
+/// Custom code is reported if it blocks a socket worker for longer than this.
 pub(super) const WORKER_LIMIT: Duration = Duration::from_millis(10);
 
-/// How long it may keep one of its own threads without an `.await`.
+/// The same for running on one of its own threads without an `.await`.
 pub(super) const THREAD_LIMIT: Duration = Duration::from_secs(1);
 
 /// The longest message of an error that is shown to operators.
 const MESSAGE_BYTES_MAX: usize = 500;
 
-/// All own functions of a node, by kind and name.
+/// All custom functions of a node, by kind and name.
 pub(super) struct Functions {
     all: Mutex<BTreeMap<(&'static str, &'static str), Arc<Function>>>,
     metrics: Arc<Metrics>,
@@ -70,7 +70,7 @@ struct Status {
 struct Entered {
     thread: ThreadId,
     at: Instant,
-    /// After this time, it is reported although it has not come back.
+    /// After this time, the thread is reported as blocked, without waiting for it to return.
     patience: Duration,
     is_reported: bool,
 }
@@ -123,7 +123,7 @@ impl Functions {
 }
 
 impl Function {
-    /// Calls own code, and reports it if it takes longer than `limit`.
+    /// Calls custom code, and reports it if it takes longer than `limit`.
     ///
     /// # Errors
     /// `crashed` after a panic.
@@ -131,16 +131,18 @@ impl Function {
         let thread = thread::current().id();
         let patience = limit.max(THREAD_LIMIT);
         self.entered.lock().push(Entered { thread, at: Instant::now(), patience, is_reported: false });
+
         let result = self.span.in_scope(|| catch_unwind(AssertUnwindSafe(code)));
         let entered = {
             let mut entered = self.entered.lock();
             entered.iter().rposition(|entered| entered.thread == thread).map(|index| entered.remove(index))
         };
         let took = entered.filter(|entered| !entered.is_reported).map(|entered| entered.at.elapsed());
-        // Logging and unwinding a panic take time too, but it is one failure.
+        // Logging and unwinding a panic take time too, which must not count as a second failure.
         if let Some(took) = took.filter(|took| *took > limit && result.is_ok()) {
             self.report(Cause::Blocked, &format!("blocked its thread for {} ms", took.as_millis()));
         }
+
         result.map_err(|panic| {
             let text = panic.downcast_ref::<String>().map(String::as_str);
             let text = text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("no message");
@@ -151,7 +153,7 @@ impl Function {
         })
     }
 
-    /// Polls a future of own code on one of its threads.
+    /// Polls a future of custom code on one of its threads.
     pub(super) async fn run<T>(&self, work: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
         let mut work = pin!(work);
         poll_fn(|context| {
@@ -161,7 +163,7 @@ impl Function {
         .await
     }
 
-    /// Reports the error of an answer to a client or a caller, unless it is an ordinary refusal.
+    /// Reports an error that was returned to a client or caller, unless it is an ordinary refusal.
     pub(super) fn answered_with(&self, error: &Error) {
         if error.code() == FAILED {
             self.failed(error);
@@ -175,7 +177,7 @@ impl Function {
         }
     }
 
-    /// Reports the threads that do not come back from the function.
+    /// Reports threads that are stuck in the function.
     pub(super) fn check_blocked(&self) {
         let mut exceeded = None;
         for entered in self.entered.lock().iter_mut().filter(|entered| entered.at.elapsed() > entered.patience) {
@@ -222,6 +224,7 @@ impl Function {
             status.failures += 1;
             status.last_error = Some(message.to_owned());
         }
+
         let Some(held_back) = self.logged[cause as usize].pass(Instant::now()) else { return };
         let Self { kind, name, .. } = *self;
         tracing::error!(
@@ -286,9 +289,9 @@ impl Drop for Running {
     }
 }
 
-impl UserCode {
+impl CustomCode {
     /// The rows of `observe tasks`.
-    pub fn rows(&self) -> Vec<Value> {
+    pub(crate) fn rows(&self) -> Vec<Value> {
         self.functions.all().iter().map(|function| function.row()).collect()
     }
 }

@@ -1,12 +1,34 @@
-//! User code is the Rust that a team compiles into its nodes: channels, tasks, calls, HTTP routes, a connect hook and ports. The manual calls it
-//! custom code. The crate `tickwire` exports the public items, and only that crate may use them from here. `examples/elixir` shows and tests them.
+//! The extension for custom code: the Rust that a team compiles into its nodes. `docs/own-code.md` describes it for
+//! users, and `examples/elixir` shows and tests it.
 //!
-//! A [`Program`] lists the functions. `UserCode` runs them on threads of their own, so that they cannot delay quotes. Each runs within a `Function`,
-//! which catches its panics and notices when it blocks. A node whose program adds nothing has no `UserCode`.
-
-#![allow(missing_docs, missing_debug_implementations, reason = "only the crates of a node use these items")]
+//! **The crate `tickwire` re-exports many types of this crate, such as [`Node`], [`Client`] and [`Error`]. Whatever is
+//! `pub` on them is part of the users' API.** Only the crates of a node use the other public items.
+//!
+//! # How it starts
+//!
+//! 1. `tickwire::App` collects the user's functions in a [`Program`], with their types erased. 2. The node binds the
+//! custom listeners ([`bind_listeners`]), and gives the market a [`QuoteTap`] for each quote function. 3.
+//! [`CustomCode`] starts the threads on which the functions run, so that they cannot delay quotes. A node whose program
+//! adds nothing has no `CustomCode`. 4. [`register`] plugs it into the node. `lifecycle` then creates the application
+//! value, starts the tasks, and finally drains them.
+//!
+//! # Where to look
+//!
+//! | Kind of function | Modules |
+//! | --- | --- |
+//! | Channels | `channel`, `async_channel`, `client`, `presence` |
+//! | Tasks and singletons | `tasks`, `singletons` |
+//! | Calls between nodes | `calls`, `wire`, `admin` |
+//! | HTTP routes and the connect hook | `web` |
+//! | Quote functions | `quotes` |
+//! | Custom listeners | `listeners` |
+//!
+//! The module `function` wraps each of them, catches its panics, and notices when it blocks its thread. [`Node`] is the
+//! user's handle to the cluster. Its methods are spread over the modules that implement them, such as `subscriptions`,
+//! `state` and `metrics`.
 
 mod admin;
+mod app_table;
 mod async_channel;
 pub mod calls;
 mod channel;
@@ -14,19 +36,19 @@ mod client;
 mod compute;
 mod error;
 mod events;
-pub mod extension;
+mod extension;
 mod function;
-mod http;
-mod life;
+mod lifecycle;
+mod listeners;
 mod metrics;
 mod node;
+mod node_runtime;
 mod payload;
-mod ports;
 mod presence;
 mod prices;
 mod program;
 mod quotes;
-mod settings;
+pub mod settings;
 mod singletons;
 mod spans;
 mod state;
@@ -34,14 +56,14 @@ mod subscriptions;
 mod tasks;
 mod threads;
 mod web;
-pub(crate) mod wire;
+mod wire;
 
 use std::{collections::BTreeMap, fmt, io, ops::Deref, sync::Arc};
 
 pub use axum;
 use parking_lot::RwLock;
 use tickwire_access::singletons::Election;
-use tickwire_devices::{effects::Publisher, messages::Devices};
+use tickwire_devices::messages::Devices;
 use tickwire_node::Core;
 use tickwire_pubsub::ReaderHub;
 use tickwire_runtime::opaque::Opaque;
@@ -50,63 +72,65 @@ use tokio::sync::Semaphore;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 pub use self::{
+    app_table::{ApplySettings, Live},
     async_channel::AsyncChannel,
     calls::{Answer, Call, CallEntry},
     channel::{Channel, Joined, Reply},
     client::Client,
     error::Error,
+    extension::{bind_listeners, register},
+    listeners::{Connection, ListenerEntry, Message, Session},
     metrics::{Counter, Gauge, Histogram},
     node::Node,
     payload::Payload,
-    ports::{Connection, Message, PortEntry, Session},
     prices::{Decimal, Quote, Trade},
-    program::{ChannelEntry, OwnFuture, Program, TaskEntry, Value},
+    program::{AppValue, ChannelEntry, CustomFuture, Program, TaskEntry},
     quotes::{QuoteTap, QuotesEntry, Update},
-    settings::{ApplySettings, Live},
     subscriptions::{Event, Subscriber},
     web::{Caller, ConnectEntry, Credentials, Login, RouteAccess, RoutesEntry},
 };
 use self::{
-    async_channel::LeavingChannels, events::Events, function::Functions, metrics::Metrics, ports::ConnectionList,
+    async_channel::LeavingChannels,
+    channel::CustomKind,
+    events::Events,
+    function::Functions,
+    listeners::{ConnectionList, ConnectionReport, CustomListener, DeviceGateway},
+    metrics::Metrics,
+    node_runtime::NodeRuntime,
+    quotes::Publisher,
+    settings::CustomSettings,
     threads::Threads,
 };
-pub(crate) use self::{
-    channel::UserCodeKind,
-    ports::{ConnectionReport, OwnPort, UserCodeGateway},
-    web::MatchedRoute,
-};
 
-/// The own code of one node.
+/// The custom code of one node.
 #[derive(Debug)]
-pub struct UserCode(Opaque<UserCodeParts>);
+pub struct CustomCode(Opaque<CustomCodeParts>);
 
-impl From<UserCodeParts> for UserCode {
-    fn from(parts: UserCodeParts) -> Self {
-        Self(parts.into())
-    }
-}
+impl Deref for CustomCode {
+    type Target = CustomCodeParts;
 
-impl Deref for UserCode {
-    type Target = UserCodeParts;
-
-    fn deref(&self) -> &UserCodeParts {
+    fn deref(&self) -> &CustomCodeParts {
         &self.0
     }
 }
 
-pub struct UserCodeParts {
+/// The fields of [`CustomCode`], which hides them to keep compile times short.
+pub struct CustomCodeParts {
     program: Arc<Program>,
     core: Arc<Core>,
+    node_runtime: NodeRuntime,
     states: Arc<States>,
-    gateway: Arc<UserCodeGateway>,
+    gateway: Arc<DeviceGateway>,
     quote_taps: Vec<Arc<QuoteTap>>,
     threads: Threads,
-    /// `None` if the program has no port.
-    port_threads: Option<Threads>,
-    /// Each task and singleton has a thread, by its kind and name. So an endless loop in one of them stops nothing else.
+    /// `None` if the program has no custom listener.
+    listener_threads: Option<Threads>,
+    /// Each task and singleton has its own thread, so that an endless loop in one stops nothing else. The key is its
+    /// kind and name.
     task_threads: BTreeMap<(&'static str, &'static str), Threads>,
-    /// The program's value, from the start to the drain. It usually holds the [`Node`], so it must be taken out to end the cycle.
-    value: RwLock<Option<Value>>,
+    /// The application value, from the start until the drain. It usually holds the [`Node`], so it must be taken out to
+    /// break the reference cycle.
+    value: RwLock<Option<AppValue>>,
     functions: Functions,
     metrics: Arc<Metrics>,
     events: Arc<Events>,
@@ -123,7 +147,7 @@ pub struct UserCodeParts {
     running: TaskTracker,
     call_permits: Arc<Semaphore>,
     job_permits: Arc<Semaphore>,
-    /// Long lists of presence are written one after the other, so that many joins do not occupy all threads.
+    /// Large presence lists are encoded one at a time, so that many joins do not occupy all threads.
     list_permit: Semaphore,
     /// Cancelled when the node has joined its cluster.
     joined: CancellationToken,
@@ -133,35 +157,44 @@ pub struct UserCodeParts {
     stopping: CancellationToken,
 }
 
-impl UserCode {
+impl CustomCode {
     /// The devices that custom listeners share with MQTT and CoAP.
     pub fn devices(&self) -> &Devices {
         &self.gateway.devices
     }
 
-    /// Starts the threads of own code. `None` if the program adds nothing.
+    /// Starts the threads of custom code. `None` if the program adds nothing. Call it within the node's runtime.
+    ///
+    /// # Errors
+    /// If a thread cannot be started.
     pub fn new(
         program: &Arc<Program>,
         quote_taps: Vec<Arc<QuoteTap>>,
+        core: &Arc<Core>,
         devices: &Arc<Devices>,
         states: &Arc<States>,
     ) -> io::Result<Option<Arc<Self>>> {
         if !program.has_own_code() {
             return Ok(None);
         }
-        let core = Arc::clone(&devices.core);
+
+        let node_runtime = NodeRuntime::current(core);
         let metrics = Arc::new(Metrics::new());
-        let events = Arc::new(Events::new(&core));
+        let events = Arc::new(Events::new(core, node_runtime.clone()));
         let functions = Functions::new(Arc::clone(&metrics), Arc::clone(&events));
+
         // Operators see each function from the start.
         for (kind, name) in program.names() {
             functions.get(kind, name);
         }
-        let threads = core.settings.load().extra.app_threads;
+
+        let threads = core.settings.load().config.extension::<CustomSettings>().threads;
         let task_thread = |task: &TaskEntry| Ok(((task.kind(), task.name), Threads::start("app-task", 1)?));
-        let parts = UserCodeParts {
+        let parts = CustomCodeParts {
             threads: Threads::start("app", threads)?,
-            port_threads: (!program.ports.is_empty()).then(|| Threads::start("app-ports", threads)).transpose()?,
+            listener_threads: (!program.listeners.is_empty())
+                .then(|| Threads::start("app-ports", threads))
+                .transpose()?,
             task_threads: program.tasks.iter().map(task_thread).collect::<io::Result<_>>()?,
             elections: singletons::elections(program, &core.singletons),
             connections: ConnectionList::default(),
@@ -169,15 +202,16 @@ impl UserCode {
             leaving: LeavingChannels::default(),
             web: web::Web::default(),
             program: Arc::clone(program),
-            core,
+            core: Arc::clone(core),
             states: Arc::clone(states),
-            gateway: Arc::new(UserCodeGateway::new(Arc::clone(devices))),
+            gateway: Arc::new(DeviceGateway::new(core, devices, node_runtime.clone())),
+            node_runtime,
             quote_taps,
             value: RwLock::new(None),
             functions,
             metrics,
             events,
-            publisher: Publisher::new(tickwire_market::CUSTOM_CODE_PREFIX),
+            publisher: Publisher::new(),
             compute: None.into(),
             running: TaskTracker::new(),
             call_permits: Arc::new(Semaphore::new(calls::RUNNING_MAX)),
@@ -187,17 +221,20 @@ impl UserCode {
             draining: CancellationToken::new(),
             stopping: CancellationToken::new(),
         };
-        Ok(Some(Arc::new(parts.into())))
+        Ok(Some(Arc::new(Self(parts.into()))))
     }
 
-    /// The program's value, for one of its functions.
-    pub fn value(&self) -> Result<Value, Error> {
+    /// The application value, for one of the program's functions.
+    ///
+    /// # Errors
+    /// `busy` before the value is created, and after the drain.
+    pub fn value(&self) -> Result<AppValue, Error> {
         self.value.read().clone().ok_or_else(|| Error::busy("the node is starting or stopping"))
     }
 }
 
-impl fmt::Debug for UserCodeParts {
+impl fmt::Debug for CustomCodeParts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("UserCode").field("program", &self.program).finish_non_exhaustive()
+        f.debug_struct("CustomCode").field("program", &self.program).finish_non_exhaustive()
     }
 }

@@ -1,4 +1,4 @@
-//! The metrics of own code. Each node has its own recorder for them, so the nodes of a test count separately.
+//! The metrics of custom code. Each node has its own recorder for them, so the nodes of a test count separately.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,24 +15,24 @@ use tickwire_runtime::{
     telemetry::ExactLabels,
 };
 
-use super::{Node, UserCode};
+use super::{CustomCode, Node};
 
-/// Failures of own functions, by `kind`, `name` and `cause` (error, panic, blocked).
+/// Failures of custom functions, by `kind`, `name` and `cause` (error, panic, blocked).
 pub(super) const FAILURES: &str = "tickwire_app_failures_total";
-/// Runs of own functions, and joined channels, by `kind` and `name`.
+/// Runs of custom functions, and joined channels, by `kind` and `name`.
 pub(super) const RUNNING: &str = "tickwire_app_running";
-/// Threads that an own function has blocked for more than a second, by `kind` and `name`.
+/// Threads that a custom function has blocked for more than a second, by `kind` and `name`.
 pub(super) const BLOCKED: &str = "tickwire_app_blocked";
-/// Responses of own routes, by `route`, `method` and `status`.
+/// Responses of custom routes, by `route`, `method` and `status`.
 pub(super) const REQUEST_DURATION: &str = "tickwire_app_request_duration_seconds";
 /// Calls that this node has served, by `name` and `result`.
 pub(super) const CALLS: &str = "tickwire_app_calls_total";
-/// Updates for own functions, by `name` and `outcome` (called, merged).
+/// Updates for custom functions, by `name` and `outcome` (called, merged).
 pub(super) const UPDATES: &str = "tickwire_app_updates_total";
 /// Topics that channels and tasks have subscribed to.
 const SUBSCRIPTIONS: &str = "tickwire_app_subscriptions";
 
-/// The most series of a program on one node. Labels with values from clients would otherwise fill the memory.
+/// The most series of a program on one node. Without a limit, labels with values from clients could fill the memory.
 const SERIES_MAX: usize = 10_000;
 
 /// The first words of the names that the node uses itself.
@@ -66,8 +66,8 @@ impl Metrics {
         recorder.describe_counter(FAILURES.into(), None, "Failures of custom functions, by cause".into());
         recorder.describe_histogram(REQUEST_DURATION.into(), None, "Time until the response of a custom route".into());
         recorder.describe_gauge(RUNNING.into(), None, "Runs of custom functions, and joined custom channels".into());
-        recorder.describe_gauge(BLOCKED.into(), None, "Threads that an own function blocks".into());
-        recorder.describe_counter(UPDATES.into(), None, "Updates for own work on quotes".into());
+        recorder.describe_gauge(BLOCKED.into(), None, "Threads that a custom function blocks".into());
+        recorder.describe_counter(UPDATES.into(), None, "Updates for custom quote functions".into());
         recorder.describe_counter(CALLS.into(), None, "Calls of custom functions, by result".into());
         recorder.describe_gauge(SUBSCRIPTIONS.into(), None, "Subscriptions of custom channels and tasks".into());
         let subscriptions = recorder.register_gauge(&key(SUBSCRIPTIONS, &[]), &SOURCE);
@@ -115,8 +115,8 @@ fn key(name: &'static str, labels: &[(&'static str, &str)]) -> Key {
     Key::from_parts(name, labels.iter().map(|(name, value)| Label::new(*name, (*value).to_owned())).collect::<Vec<_>>())
 }
 
-impl UserCode {
-    /// The metrics of own code, in the format of Prometheus.
+impl CustomCode {
+    /// The metrics of custom code, in the format of Prometheus.
     pub(crate) fn render_metrics(&self) -> String {
         self.functions.all().iter().for_each(|function| function.sample());
         self.metrics.handle.render()
@@ -154,7 +154,7 @@ impl<H> Series<H> {
         let handle = self.handle.get_or_init(|| {
             let key = Key::from_parts(self.name, self.labels.clone());
             let admitted = self.metrics.admit(self.name, kind, &self.labels);
-            let refused = |reason: String| telemetry::refused("metric_refused", "own metric refused", &reason);
+            let refused = |reason: String| telemetry::refused("metric_refused", "custom metric refused", &reason);
             admitted.map_err(refused).ok().map(|()| register(&self.metrics.recorder, &key, &SOURCE))
         });
         handle.as_ref()
@@ -232,10 +232,11 @@ impl Histogram {
 }
 
 impl Node {
-    /// A counter in the `/metrics` of this node. Begin its name with the name of your program, and end it with `_total`.
+    /// A counter in the `/metrics` of this node. Begin its name with the name of your program, and end it with
+    /// `_total`.
     ///
-    /// A program can have 10,000 series on a node. Further ones are logged and left out, and so are names that begin with `tickwire_` or
-    /// `process_`, and the two names of the node's HTTP metrics.
+    /// A program can have 10,000 series on a node. Further ones are logged and left out, and so are names that begin
+    /// with `tickwire_` or `process_`, and the two names of the node's HTTP metrics.
     #[must_use]
     pub fn counter(&self, name: &'static str) -> Counter {
         Counter(Series::new(self, name))
@@ -249,7 +250,8 @@ impl Node {
 
     /// A histogram in the `/metrics` of this node, with the limits of a [counter](Self::counter).
     ///
-    /// If its name ends with `_seconds`, its buckets range from 0.1 ms to 10 s. Otherwise they range from 1 to 16 million.
+    /// If its name ends with `_seconds`, its buckets range from 0.1 ms to 10 s. Otherwise they range from 1 to 16
+    /// million.
     #[must_use]
     pub fn histogram(&self, name: &'static str) -> Histogram {
         Histogram(Series::new(self, name))

@@ -7,7 +7,8 @@ use serde_json::Value;
 
 use super::{Error, error::INVALID_PAYLOAD};
 
-/// The content of a message: JSON, or bytes. Create one from `json!(…)`. Cloning is cheap, and keeps all digits of numbers.
+/// The content of a message: JSON, or bytes. Create one from `json!(…)`. Cloning is cheap, and keeps all digits of
+/// numbers.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Payload(pub(super) tickwire_pubsub::Payload);
 

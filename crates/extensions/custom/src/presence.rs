@@ -28,23 +28,26 @@ impl Tracking {
 }
 
 impl Client {
-    /// Lists this client on its topic until the channel ends, like `Presence.track`. A later call replaces the key and the data.
+    /// Lists this client on its topic until the channel ends, like `Presence.track`. A later call replaces the key and
+    /// the data.
     ///
-    /// The client gets `presence_state`, and all clients on the topic get `presence_diff`. No client can change its entry.
+    /// The client gets `presence_state`, and all clients on the topic get `presence_diff`. No client can change its
+    /// entry.
     ///
     /// # Errors
-    /// `gone` if the channel has ended. `failed` if `meta` is not a JSON object, the entry is too long, or the `[[channel]]` has `presence = true`.
+    /// `gone` if the channel has ended. `failed` if `meta` is not a JSON object, the entry is too long, or the
+    /// `[[channel]]` has `presence = true`.
     pub async fn track(&self, key: &str, meta: impl Into<Payload>) -> Result<(), Error> {
         let meta = meta.into();
         self.check_settings()?;
         if !self.set_entry(key, serde_json::from_slice(meta.bytes())?)? {
             return Ok(());
         }
-        let presence = &self.user_code.core.presence;
+        let presence = &self.code.core.presence;
         let _turn = if presence.count(self.handle.topic()).entries > LONG_LIST {
-            // This moves a join away from the worker of its socket.
+            // Yielding moves a join function off the socket's worker, which must not encode a long list.
             tokio::task::yield_now().await;
-            self.user_code.list_permit.acquire().await.ok()
+            self.code.list_permit.acquire().await.ok()
         } else {
             None
         };
@@ -58,13 +61,13 @@ impl Client {
         match &mut *state {
             State::Ended => return Err(Error::gone()),
             State::Listed(guard) if &*guard.entry().key == key => guard.update(meta)?,
-            _ => *state = State::Listed(self.user_code.core.presence.track(self.handle.topic(), key, meta)?),
+            _ => *state = State::Listed(self.code.core.presence.track(self.handle.topic(), key, meta)?),
         }
         Ok(is_first)
     }
 
     fn check_settings(&self) -> Result<(), Error> {
-        let settings = self.user_code.core.settings.load();
+        let settings = self.code.core.settings.load();
         if matches!(settings.route_of(self.topic()), Some(Route::UserCode(index)) if settings.own_channels[index].presence)
         {
             return Err("track would list the client twice; remove presence = true from its [[channel]]".into());

@@ -1,4 +1,4 @@
-//! The functions that a program adds to its nodes, without their types.
+//! The type-erased list of the functions that a program adds to its nodes. `tickwire::App` builds it.
 
 use std::{any::Any, collections::BTreeSet, fmt, pin::Pin, sync::Arc};
 
@@ -8,27 +8,26 @@ use tickwire_access::{
     mount::Mount,
     topic_names::{CLUSTER_EVENTS, DEVICE_EVENTS, INTERNAL_PREFIX, OWN_STATE_PREFIX},
 };
-use tickwire_config::{ChannelRule, Config, ConfigErrors, Origin, Problem, Sources};
+use tickwire_config::{ChannelRule, Config, ConfigErrors, Extension, Host, Origin, Problem, Sources};
 use tickwire_market::TICKER_PREFIX;
 use tickwire_presence::OCCUPANCY_PREFIX;
 use tickwire_pubsub::Pattern;
 use tickwire_topics::aggregates::DerivedTopic;
 
 use super::{
-    CallEntry, Client, Error, Joined, Live, Node, Payload, PortEntry, QuotesEntry,
-    ports::address_warnings,
-    settings,
-    settings::{ApplySettings, ReadSettings},
+    CallEntry, Client, Error, Joined, ListenerEntry, Live, Node, Payload, QuotesEntry,
+    app_table::{self, ApplySettings, ReadSettings},
+    listeners::address_warnings,
     web::{ConnectEntry, RoutesEntry},
 };
 
-/// The value that a program creates for each node.
-pub type Value = Arc<dyn Any + Send + Sync>;
+/// The application value, which a program creates for each node.
+pub type AppValue = Arc<dyn Any + Send + Sync>;
 
-/// The result of an own function.
-pub type OwnFuture<T> = Pin<Box<dyn Future<Output = Result<T, Error>> + Send>>;
+/// The result of a custom function.
+pub type CustomFuture<T> = Pin<Box<dyn Future<Output = Result<T, Error>> + Send>>;
 
-type Create = Box<dyn FnOnce(Node) -> OwnFuture<Value> + Send>;
+type Create = Box<dyn FnOnce(Node) -> CustomFuture<AppValue> + Send>;
 
 /// The functions that a program adds to one node. The default adds nothing.
 #[derive(Default)]
@@ -43,13 +42,13 @@ pub struct Program {
     pub calls: Vec<CallEntry>,
     /// The functions that follow the updates of symbols.
     pub quotes: Vec<QuotesEntry>,
-    /// The ports with own protocols.
-    pub ports: Vec<PortEntry>,
+    /// The custom listeners.
+    pub listeners: Vec<ListenerEntry>,
     /// The HTTP routes.
     pub routes: Vec<RoutesEntry>,
-    /// More than one is a mistake.
+    /// The connect hook. Loading fails if there is more than one.
     pub connect_hooks: Vec<ConnectEntry>,
-    /// `None` without own code. The start of the node takes the function out.
+    /// Creates the application value, and is taken out when the node starts. `None` without custom code.
     pub(super) create: Option<Mutex<Option<Create>>>,
     settings: Option<ReadSettings>,
 }
@@ -60,7 +59,7 @@ pub struct ChannelEntry {
     /// The topics that it serves.
     pub pattern: &'static str,
     /// Decides on a join.
-    pub join: Arc<dyn Fn(Value, Client, Payload) -> OwnFuture<Joined> + Send + Sync>,
+    pub join: Arc<dyn Fn(AppValue, Client, Payload) -> CustomFuture<Joined> + Send + Sync>,
 }
 
 /// A supervised task.
@@ -71,7 +70,7 @@ pub struct TaskEntry {
     /// Whether only one node of the cluster runs it.
     pub is_singleton: bool,
     /// Begins a run.
-    pub run: Arc<dyn Fn(Value) -> OwnFuture<()> + Send + Sync>,
+    pub run: Arc<dyn Fn(AppValue) -> CustomFuture<()> + Send + Sync>,
 }
 
 impl TaskEntry {
@@ -82,16 +81,16 @@ impl TaskEntry {
 
 impl Program {
     /// A program whose value this function creates.
-    pub fn new(create: impl FnOnce(Node) -> OwnFuture<Value> + Send + 'static) -> Self {
+    pub fn new(create: impl FnOnce(Node) -> CustomFuture<AppValue> + Send + 'static) -> Self {
         Self { create: Some(Mutex::new(Some(Box::new(create)))), ..Self::default() }
     }
 
     /// The same for a program that reads the table `[app]`.
-    pub fn with_settings<S>(create: impl FnOnce(Node, Live<S>) -> OwnFuture<Value> + Send + 'static) -> Self
+    pub fn with_settings<S>(create: impl FnOnce(Node, Live<S>) -> CustomFuture<AppValue> + Send + 'static) -> Self
     where
         S: DeserializeOwned + Send + Sync + 'static,
     {
-        let (read, live) = settings::channel::<S>();
+        let (read, live) = app_table::channel::<S>();
         Self { settings: Some(read), ..Self::new(move |node| create(node, live.after_start())) }
     }
 
@@ -105,30 +104,39 @@ impl Program {
     ///
     /// # Errors
     /// All errors in the sources, and in the names of the functions.
-    pub fn load(&self, sources: Sources) -> Result<Config, ConfigErrors> {
-        let (config, apply) = self.prepare(sources)?;
+    pub fn load(&self, sources: Sources, extensions: &[Extension]) -> Result<Config, ConfigErrors> {
+        let (config, apply) = self.prepare(sources, extensions, None)?;
         apply();
         Ok(config)
     }
 
-    /// Reads all sources. The own settings change when the returned function is called.
-    pub fn prepare(&self, sources: Sources) -> Result<(Config, ApplySettings), ConfigErrors> {
-        let (config, table) = Config::load_with_app(sources, !self.connect_hooks.is_empty());
+    /// Reads all sources. The program's settings change when the returned function is called.
+    ///
+    /// # Errors
+    /// Those of [`load`](Self::load).
+    pub fn prepare(
+        &self,
+        sources: Sources,
+        extensions: &[Extension],
+        running: Option<&Config>,
+    ) -> Result<(Config, ApplySettings), ConfigErrors> {
+        let host = Host { extensions, has_connect_hook: !self.connect_hooks.is_empty(), running };
+        let (config, table) = Config::load_with_app(sources, &host);
         let apply = self.settings.as_ref().map_or_else(|| Ok(Box::new(|| ()) as ApplySettings), |read| read(&table));
-        let mounts = config.as_ref().map(|(config, _)| Mount::all(config)).unwrap_or_default();
-        let mistakes = self.mistakes(&mounts);
+        let mounts = config.as_ref().map(Mount::all).unwrap_or_default();
+        let errors = self.errors(&mounts);
         match (config, apply) {
-            (Ok((mut config, settings)), Ok(apply)) if mistakes.is_empty() => {
+            (Ok(mut config), Ok(apply)) if errors.is_empty() => {
                 if self.settings.is_none() && table.is_set() {
                     config.warnings.push("[app] has no effect, because this program has no own settings".to_owned());
                 }
-                config.warnings.extend(self.unused_rules(&settings.own_channels));
-                config.warnings.extend(address_warnings(&self.ports, &settings));
+                config.warnings.extend(self.unused_rules(&config.own_channels));
+                config.warnings.extend(address_warnings(&self.listeners, &config));
                 Ok((config, apply))
             }
             (config, apply) => {
                 let of_config = config.err().into_iter().flat_map(|errors| errors.0);
-                Err(ConfigErrors(of_config.chain(apply.err()).chain(mistakes).collect()))
+                Err(ConfigErrors(of_config.chain(apply.err()).chain(errors).collect()))
             }
         }
     }
@@ -144,12 +152,12 @@ impl Program {
         let tasks = self.tasks.iter().map(|entry| (entry.kind(), entry.name));
         let calls = self.calls.iter().map(|entry| ("call", entry.name));
         let quotes = self.quotes.iter().map(|entry| ("quotes", entry.name));
-        let ports = self.ports.iter().map(|entry| ("port", entry.name));
+        let listeners = self.listeners.iter().map(|entry| ("port", entry.name));
         let hooks = self.connect_hooks.iter().map(|_| ConnectEntry::FUNCTION);
-        channels.chain(tasks).chain(calls).chain(quotes).chain(ports).chain(hooks)
+        channels.chain(tasks).chain(calls).chain(quotes).chain(listeners).chain(hooks)
     }
 
-    fn mistakes(&self, mounts: &[Arc<Mount>]) -> Vec<Problem> {
+    fn errors(&self, mounts: &[Arc<Mount>]) -> Vec<Problem> {
         let mut seen = BTreeSet::new();
         let repeated = self.names().filter(|name| !seen.insert(*name));
         let repeated =
@@ -173,7 +181,8 @@ impl Program {
     }
 }
 
-/// Other protocols read the topics that Tickwire serves itself, so they would get past the join of an own channel.
+/// A custom channel must not overlap the topics that Tickwire serves itself, because other protocols could read those
+/// without passing its join function.
 fn check_pattern(text: &str) -> Result<(), String> {
     let pattern = Pattern::parse_strict(text).map_err(|error| format!("the program's channel {text:?} {error}"))?;
     let prefixes = [TICKER_PREFIX, OCCUPANCY_PREFIX, INTERNAL_PREFIX, OWN_STATE_PREFIX];

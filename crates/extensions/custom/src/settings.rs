@@ -1,62 +1,28 @@
-//! The settings of a program, which a reload can change.
+//! The keys of `[runtime]` for custom code. The module `app_table` reads the settings that a program defines itself.
 
-use std::{fmt, future::pending, sync::Arc};
+use std::time::Duration;
 
-use serde::de::DeserializeOwned;
-use tickwire_config::{AppTable, Problem};
-use tokio::sync::watch;
+use tickwire_config::{Config, ExtensionSettings, HOUR, Section, millis, secs};
 
-/// Puts new settings in force.
-pub type ApplySettings = Box<dyn FnOnce() + Send>;
-
-pub(super) type ReadSettings = Box<dyn Fn(&AppTable) -> Result<ApplySettings, Problem> + Send + Sync>;
-
-/// The settings of the table `[app]`. SIGHUP replaces them, unless the new configuration has an error. Cloning is cheap.
-pub struct Live<S>(watch::Receiver<Option<Arc<S>>>);
-
-impl<S> Live<S> {
-    /// The settings in force. Call it again for each piece of work, because the result does not follow a reload.
-    #[must_use]
-    pub fn get(&self) -> Arc<S> {
-        self.0.borrow().clone().expect("the settings are read before the node starts")
-    }
-
-    /// Waits for a reload that this handle has not returned yet, and returns the settings in force. They may equal the old ones. Each task needs its
-    /// own clone, and misses no reload between two calls.
-    pub async fn reloaded(&mut self) -> Arc<S> {
-        if self.0.changed().await.is_err() {
-            pending::<()>().await;
-        }
-        self.get()
-    }
-
-    /// The first settings do not count as a reload.
-    pub(super) fn after_start(mut self) -> Self {
-        self.0.mark_unchanged();
-        self
-    }
+/// The settings of custom code. Each change needs a restart.
+#[derive(Debug, Clone, Copy)]
+pub struct CustomSettings {
+    /// `runtime.app_threads`
+    pub(crate) threads: usize,
+    /// `runtime.app_request_timeout`
+    pub(crate) request_timeout: Duration,
 }
 
-impl<S> Clone for Live<S> {
-    fn clone(&self) -> Self {
-        Self(self.0.clone())
-    }
-}
+impl ExtensionSettings for CustomSettings {
+    const SECTIONS: &'static [&'static str] = &[];
+    const DEFAULT_TEXT: &'static str = include_str!("../default.toml");
 
-/// Leaves out the values, because they may be secret.
-impl<S> fmt::Debug for Live<S> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Live").finish_non_exhaustive()
-    }
-}
+    fn read(root: &Section<'_>, _core: &Config, running: Option<&Config>) -> Self {
+        let settings = root.fixed_section("runtime", |s| Self {
+            threads: s.between("app_threads", 4, 1, 1_024),
+            request_timeout: s.between("app_request_timeout", secs(30), millis(100), HOUR),
+        });
 
-/// The function that reads the settings, and the value that it changes.
-pub(super) fn channel<S: DeserializeOwned + Send + Sync + 'static>() -> (ReadSettings, Live<S>) {
-    let (sender, receiver) = watch::channel(None);
-    let read = move |table: &AppTable| {
-        let settings = Arc::new(table.read::<S>()?);
-        let sender = sender.clone();
-        Ok(Box::new(move || drop(sender.send_replace(Some(settings)))) as ApplySettings)
-    };
-    (Box::new(read), Live(receiver))
+        running.map_or(settings, |running| *running.extension())
+    }
 }

@@ -5,17 +5,17 @@ use std::{collections::BTreeMap, sync::Arc};
 use futures_util::FutureExt as _;
 use tickwire_access::singletons::{Election, Singletons};
 
-use super::{Program, TaskEntry, UserCode};
+use super::{CustomCode, Program, TaskEntry};
 
 /// The election of each singleton of a program, by name.
 pub(super) fn elections(program: &Program, singletons: &Arc<Singletons>) -> BTreeMap<&'static str, Arc<Election>> {
     program.tasks.iter().filter(|task| task.is_singleton).map(|task| (task.name, singletons.enter(task.name))).collect()
 }
 
-impl UserCode {
+impl CustomCode {
     pub(super) fn start_singletons(self: &Arc<Self>) {
         for task in self.program.tasks.iter().filter(|task| task.is_singleton) {
-            self.spawn_beside("app singleton", self.running.track_future(Arc::clone(self).elect(task.clone())));
+            self.node_runtime.spawn("app singleton", self.running.track_future(Arc::clone(self).elect(task.clone())));
         }
     }
 

@@ -1,17 +1,17 @@
-//! Lets own code continue the trace of a quote, and begin traces of its own.
+//! Lets custom code continue the trace of a quote, and begin traces of its own.
 
 use tickwire_pubsub::TraceContext;
 use tickwire_runtime::traces::TracedRequest;
 use tracing::Instrument as _;
 
-use super::{Node, UserCode};
+use super::{CustomCode, Node};
 
 tokio::task_local! {
     /// The span that has caused the work of this task.
     pub(super) static CAUSE: Option<TraceContext>;
 }
 
-/// The span within which own code runs now, if it is traced.
+/// The span within which custom code runs now, if it is traced.
 pub(super) fn current() -> Option<TraceContext> {
     CAUSE.try_with(|cause| *cause).ok().flatten()
 }
@@ -29,7 +29,7 @@ pub(super) async fn traced<F: Future>(span: Option<TracedRequest>, work: F) -> F
     }
 }
 
-impl UserCode {
+impl CustomCode {
     /// Begins a span below `cause`, or a new trace if it is sampled. `None` if nothing is traced.
     pub(super) fn begin_span(&self, name: &'static str, cause: Option<TraceContext>) -> Option<TracedRequest> {
         self.core.traces.as_ref()?.user_code(name, cause)
@@ -37,8 +37,9 @@ impl UserCode {
 }
 
 impl Node {
-    /// Runs a future as a span for the collector of `otel.endpoint`. Calls, spawned work and further spans within it belong to its trace, on other
-    /// nodes too. Outside of a trace it begins one, for the share `otel.sample` of its runs.
+    /// Runs a future as a span for the collector of `otel.endpoint`. Calls, spawned work and further spans within it
+    /// belong to its trace, on other nodes too. Outside of a trace it begins one, for the fraction `otel.sample` of its
+    /// runs.
     pub async fn span<F: Future>(&self, name: &'static str, work: F) -> F::Output {
         traced(self.0.begin_span(name, current()), work).await
     }

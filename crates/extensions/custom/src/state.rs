@@ -1,4 +1,4 @@
-//! Lets own code read and change shared states.
+//! Lets custom code read and change shared states.
 
 use std::time::Duration;
 
@@ -15,8 +15,8 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 impl Node {
     /// Reads the shared state with this name: `{"state": {KEY: RECORD, …}, "epoch": …, "seq": …}`.
     ///
-    /// A state is the same on all nodes, and survives the crash of a node. Its topic is `app-state:NAME`. Clients cannot see it, unless a
-    /// `[[channel]]` of the kind `state` names this topic.
+    /// A state is the same on all nodes, and survives the crash of a node. Its topic is `app-state:NAME`. Clients
+    /// cannot see it, unless a `[[channel]]` of the kind `state` names this topic.
     ///
     /// # Errors
     /// `busy` in `App::new`, or if the state cannot be read within 10 seconds; `invalid_topic` if the name is too long.
@@ -24,8 +24,8 @@ impl Node {
         Ok(Payload::json(StateSnapshot::read(&self.open_state(name).await?, None).reply))
     }
 
-    /// Changes the [shared state](Self::read_state) with this name, and waits until a second node has the change. The change has the form of
-    /// `PATCH /v1/state`, such as `{"put": {"limits": {"max": 5}}}`.
+    /// Changes the [shared state](Self::read_state) with this name, and waits until a second node has the change. The
+    /// change has the form of `PATCH /v1/state`, such as `{"put": {"limits": {"max": 5}}}`.
     ///
     /// # Errors
     /// The codes of `PATCH /v1/state`, such as `invalid_change`, `conflict` and `home_timeout`.

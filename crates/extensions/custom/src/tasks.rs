@@ -9,13 +9,13 @@ use tickwire_timing::Backoff;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::sync::CancellationToken;
 
-use super::{Error, Node, TaskEntry, UserCode, function::Function, spans};
+use super::{CustomCode, Error, Node, TaskEntry, function::Function, spans};
 
-/// The most futures of [`Node::spawn`] that run at the same time.
+/// The number of job slots, which futures of [`Node::spawn`], pending joins and deferred replies share.
 pub(super) const JOBS_MAX: usize = 65_536;
 
-/// All places together hold 256 MiB.
-const PLACE_BYTES: usize = 4_096;
+/// A job takes one more slot for every so many bytes that it holds, so all jobs together hold at most 256 MiB.
+const SLOT_BYTES: usize = 4_096;
 
 /// 100 ms, 200 ms and so on, up to a minute.
 const PAUSES: Backoff = Backoff { first: Duration::from_millis(50), cap: Duration::from_mins(1) };
@@ -23,18 +23,20 @@ const PAUSES: Backoff = Backoff { first: Duration::from_millis(50), cap: Duratio
 /// After a run of this length, the pauses begin again with the shortest one.
 const HEALTHY_AFTER: Duration = Duration::from_mins(1);
 
-/// How long a stopped task may take to reach its next `.await`. An endless loop must keep neither a singleton nor the node from leaving.
+/// How long a cancelled task may take to reach its next `.await`. An endless loop must not keep a singleton from
+/// moving, or the node from stopping.
 const STOP_TIMEOUT: Duration = Duration::from_secs(3);
 
-impl UserCode {
+impl CustomCode {
     pub(super) fn start_tasks(self: &Arc<Self>) {
         for task in self.program.tasks.iter().filter(|task| !task.is_singleton) {
             let supervisor = Arc::clone(self).supervise(task.clone(), self.stopping.clone());
-            self.spawn_beside("app task", self.running.track_future(supervisor));
+            self.node_runtime.spawn("app task", self.running.track_future(supervisor));
         }
     }
 
-    /// Runs a task, and restarts it after each failure. Returns when `stop` is cancelled and the task's future has been dropped or abandoned.
+    /// Runs a task, and restarts it after each failure. Returns when `stop` is cancelled and the task's future has been
+    /// dropped or abandoned.
     pub(super) async fn supervise(self: Arc<Self>, task: TaskEntry, stop: CancellationToken) {
         let function = self.functions.get(task.kind(), task.name);
         let mut failures = 0;
@@ -47,6 +49,7 @@ impl UserCode {
                 stop.cancelled().await;
                 break;
             };
+
             function.failed(&error);
             function.set_state("restarting");
             failures = if began.elapsed() >= HEALTHY_AFTER { 1 } else { failures + 1 };
@@ -57,15 +60,15 @@ impl UserCode {
         function.set_state("stopped");
     }
 
-    /// Reserves the place of a spawned future, a pending join or a deferred reply.
+    /// Reserves a slot for a spawned future, a pending join or a deferred reply.
     pub(super) fn job_permit(&self) -> Result<OwnedSemaphorePermit, Error> {
         self.job_permit_for(0)
     }
 
-    /// Reserves more places for a job that holds many bytes, so that the places also bound the memory.
+    /// Reserves the slots for a job that holds this many bytes.
     pub(super) fn job_permit_for(&self, bytes: usize) -> Result<OwnedSemaphorePermit, Error> {
-        let places = u32::try_from(1 + bytes / PLACE_BYTES).unwrap_or(u32::MAX);
-        let permit = Arc::clone(&self.job_permits).try_acquire_many_owned(places);
+        let slots = u32::try_from(1 + bytes / SLOT_BYTES).unwrap_or(u32::MAX);
+        let permit = Arc::clone(&self.job_permits).try_acquire_many_owned(slots);
         permit.map_err(|_| Error::busy(format!("{JOBS_MAX} futures of custom code are running")))
     }
 
@@ -81,6 +84,7 @@ impl UserCode {
         let run = Arc::clone(&task.run);
         let thread = &self.task_threads[&(task.kind(), task.name)];
         let mut attempt = thread.spawn(async move { running.run(async move { run(value).await }).await });
+
         let Some(ended) = stop.run_until_cancelled(&mut attempt).await else {
             attempt.abort();
             // This waits until the future has been dropped.
@@ -98,8 +102,8 @@ impl UserCode {
 }
 
 impl Node {
-    /// Runs a future once, in the background. An error or a panic is reported under `name`. The drain waits for the future, until shortly before
-    /// `drain.deadline`.
+    /// Runs a future once, in the background. An error or a panic is reported under `name`. The drain waits for the
+    /// future, until shortly before `drain.deadline`.
     ///
     /// # Errors
     /// `busy` if 65,536 such futures, pending joins and deferred replies are running.
@@ -108,16 +112,16 @@ impl Node {
         name: &'static str,
         work: impl Future<Output = Result<(), Error>> + Send + 'static,
     ) -> Result<(), Error> {
-        let user_code = &self.0;
-        let permit = user_code.job_permit()?;
-        let running = user_code.functions.get("spawn", name).begin();
+        let code = &self.0;
+        let permit = code.job_permit()?;
+        let running = code.functions.get("spawn", name).begin();
         let job = async move {
             let _permit = permit;
             if let Err(error) = running.run(work).await {
                 running.failed(&error);
             }
         };
-        drop(user_code.spawn(spans::within(spans::current(), job)));
+        drop(code.spawn(spans::within(spans::current(), job)));
         Ok(())
     }
 }

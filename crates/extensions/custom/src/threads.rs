@@ -1,4 +1,4 @@
-//! The threads of own code, and the probe that notices when all of them are blocked.
+//! The threads of custom code, and the probe that notices when all of them are blocked.
 
 use std::{
     io,
@@ -14,7 +14,8 @@ use tokio::{
     task::JoinHandle,
 };
 
-/// The threads are stalled if they have not run so many probes. A count instead of a time ignores pauses of the whole process.
+/// The threads count as stalled after this many probes have not run. Counting probes instead of time ignores pauses of
+/// the whole process.
 const PROBES_MAX: u32 = 3;
 
 /// Threads with a runtime of their own, so that an endless loop there stops neither sockets nor the node's own work.
@@ -39,7 +40,8 @@ impl Threads {
         self.handle.spawn(work)
     }
 
-    /// Gives the threads an empty future. This also wakes a sleeping thread, which takes over the timers and sockets if their thread is blocked.
+    /// Gives the threads an empty future. This also wakes a sleeping thread, which takes over the timers and sockets if
+    /// their thread is blocked.
     pub(super) fn probe(&self) {
         if self.is_stalled() {
             return;

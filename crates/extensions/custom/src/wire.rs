@@ -1,4 +1,4 @@
-//! The requests of own code to other nodes, in protobuf.
+//! The requests of custom code to other nodes, in protobuf.
 
 use std::time::Duration;
 

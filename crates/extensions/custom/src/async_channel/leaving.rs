@@ -14,7 +14,8 @@ use crate::{Client, error::GONE, function::Function};
 /// After this time, the task is dropped at its next `.await`.
 const LEAVE_TIMEOUT: Duration = Duration::from_mins(1);
 
-/// The ends of such channels, by socket and topic. A new join waits for the end, so that new events do not overtake old ones.
+/// Signals the end of each such channel, by socket and topic. A new join waits for that, so that new events do not
+/// overtake old ones.
 #[derive(Default)]
 pub(crate) struct LeavingChannels(Mutex<HashMap<(usize, Topic), CancellationToken>>);
 
@@ -32,13 +33,12 @@ impl ChannelTask {
     /// Watches the task after its client has left.
     pub(crate) fn finish(self, client: Client, function: Arc<Function>) {
         let Self { handle, has_events } = self;
-        let user_code = Arc::clone(&client.user_code);
+        let code = Arc::clone(&client.code);
         client.remember_sender();
         if has_events {
-            user_code.leaving.0.lock().insert(key(&client), CancellationToken::new());
+            code.leaving.0.lock().insert(key(&client), CancellationToken::new());
         }
-        let _runtime = user_code.gateway.runtime.enter();
-        user_code.spawn_beside("app channel", async move {
+        code.node_runtime.spawn("app channel", async move {
             let is_late = tokio::time::timeout(LEAVE_TIMEOUT, AbortOnDropHandle::new(handle)).await.is_err();
             if is_late {
                 function.failed(
@@ -48,14 +48,14 @@ impl ChannelTask {
             for _ in 0..client.mailbox.clear() {
                 telemetry::refused(GONE, "event refused", &"its own channel has ended while it waited");
             }
-            if has_events && let Some(ended) = client.user_code.leaving.0.lock().remove(&key(&client)) {
+            if has_events && let Some(ended) = client.code.leaving.0.lock().remove(&key(&client)) {
                 ended.cancel();
             }
         });
     }
 }
 
-/// No other socket gets this address while the client exists.
+/// Identifies the socket by its memory address, which is not reused while the client holds its weak reference.
 fn key(client: &Client) -> (usize, Topic) {
     (client.socket.as_ptr().addr(), client.handle.topic().clone())
 }

@@ -1,4 +1,5 @@
-//! Everything that waits for the handlers of one channel. The worker, the channel's task and the clones of its `Client` share it.
+//! Everything that waits for the handlers of one channel. The worker, the channel's task and the clones of its `Client`
+//! share it.
 
 use std::{
     collections::VecDeque,
@@ -14,13 +15,15 @@ use crate::{
     subscriptions::{EventQueue, SubscriptionSet},
 };
 
-/// Further events of the client get `busy`. The pending replies of a channel limit their number.
+/// Beyond this size of queued events, the client gets `busy`. Their number is limited by the channel's pending replies.
 const WAITING_BYTES_MAX: usize = 16 << 20;
 
-/// Only so many events may wait for a channel while the node has many waiting. So a few clients cannot take the places of all others.
-const FAIR_SHARE: usize = 8;
+/// While the node is short of job slots, a channel may queue only this many events, so that a few clients cannot starve
+/// the others.
+const EVENTS_MAX_WHEN_CROWDED: usize = 8;
 
-/// After pushes of this size, a channel reads no topics until its socket has caught up. Their updates merge in the meantime.
+/// After pushing this many bytes, a channel reads no topics until its socket has caught up. Their updates are conflated
+/// in the meantime.
 const UNFLUSHED_BYTES_MAX: usize = 4_096;
 
 /// The usual size of a frame without its payload.
@@ -36,19 +39,20 @@ pub(crate) struct Mailbox {
 enum State {
     Open(Box<Queues>),
     /// The channel has no task.
-    Unused,
+    Disabled,
 }
 
 struct Queues {
     phase: Phase,
-    /// The program ends the channel after the running handler and the broadcasts so far.
+    /// Set when the program has closed the channel. It ends after the running handler and the queued broadcasts.
     is_closing: bool,
     from_client: VecDeque<ClientEvent>,
     waiting_bytes: usize,
     topics: SubscriptionSet,
-    /// The broadcasts of the channel's own topic. A join collects them, because its channel may intercept them.
+    /// The broadcasts on the channel's own topic. They are collected during the join, because the channel may turn out
+    /// to intercept them.
     broadcasts: Option<Box<EventQueue>>,
-    /// The source that is asked first. They take turns.
+    /// The source of events that was polled last. The sources take turns.
     turn: usize,
     task: Option<Waker>,
 }
@@ -91,7 +95,7 @@ impl Mailbox {
         Self { state: Mutex::new(State::Open(Box::new(queues))), unflushed_bytes: AtomicUsize::new(0) }
     }
 
-    /// The join is accepted with a channel that has a task.
+    /// Called when the join is accepted with an `AsyncChannel`.
     pub(super) fn start(&self, intercepts: bool) {
         self.change(|queues| {
             queues.phase = Phase::Running;
@@ -99,9 +103,10 @@ impl Mailbox {
         });
     }
 
-    /// The join is accepted with a channel that has none.
-    pub(crate) fn disuse(&self) -> Result<(), Error> {
-        match std::mem::replace(&mut *self.state.lock(), State::Unused) {
+    /// Called when the join is accepted with a plain `Channel`, which needs no mailbox. Fails if the join function has
+    /// subscribed to a topic.
+    pub(crate) fn disable(&self) -> Result<(), Error> {
+        match std::mem::replace(&mut *self.state.lock(), State::Disabled) {
             State::Open(queues) if !queues.topics.is_empty() => Err(NEEDS_ASYNC.into()),
             _ => Ok(()),
         }
@@ -138,7 +143,9 @@ impl Mailbox {
     /// Queues an event, or refuses it with `busy`.
     pub(super) fn send(&self, event: ClientEvent, is_node_crowded: bool) {
         self.change(|queues| {
-            if queues.waiting_bytes > WAITING_BYTES_MAX || (is_node_crowded && queues.from_client.len() >= FAIR_SHARE) {
+            if queues.waiting_bytes > WAITING_BYTES_MAX
+                || (is_node_crowded && queues.from_client.len() >= EVENTS_MAX_WHEN_CROWDED)
+            {
                 return event.reply.refuse(&Error::busy("too many events wait for a custom channel"));
             }
             queues.waiting_bytes += event.bytes();
@@ -150,7 +157,7 @@ impl Mailbox {
         match &mut *self.state.lock() {
             State::Open(queues) if queues.phase == Phase::Left => Err(Error::gone()),
             State::Open(queues) => Ok(change(&mut queues.topics)),
-            State::Unused => Err(NEEDS_ASYNC.into()),
+            State::Disabled => Err(NEEDS_ASYNC.into()),
         }
     }
 
@@ -168,7 +175,7 @@ impl Mailbox {
     pub(super) fn poll_next(&self, task: &Waker, reads_topics: bool) -> Poll<Input> {
         match &mut *self.state.lock() {
             State::Open(queues) => queues.poll_next(task, reads_topics),
-            State::Unused => Poll::Ready(Input::End),
+            State::Disabled => Poll::Ready(Input::End),
         }
     }
 

@@ -6,12 +6,12 @@ use futures_util::FutureExt as _;
 use tokio::{sync::oneshot, task::JoinHandle};
 
 use super::{AsyncChannel, ClientEvent, mailbox::Input};
-use crate::{Client, Error, OwnFuture, error::GONE, function::Function, tasks::JOBS_MAX};
+use crate::{Client, CustomFuture, Error, error::GONE, function::Function, tasks::JOBS_MAX};
 
-/// A channel without its type, before its task starts.
+/// A type-erased channel whose task has not started yet.
 pub(crate) struct NewTask {
     pub(crate) intercepts: bool,
-    run: Box<dyn FnOnce(Runner) -> OwnFuture<()> + Send>,
+    run: Box<dyn FnOnce(Runner) -> CustomFuture<()> + Send>,
 }
 
 /// A running task, as the worker of its socket sees it.
@@ -37,7 +37,7 @@ impl NewTask {
         client.mailbox.start(self.intercepts);
         let work = (self.run)(Runner { client: client.clone(), function: Arc::clone(&function), flush: None });
         let channel = client.handle.clone();
-        let handle = client.user_code.spawn(async move {
+        let handle = client.code.spawn(async move {
             if function.run(work).await.is_err() {
                 channel.interrupt();
             }
@@ -49,7 +49,7 @@ impl NewTask {
 impl ChannelTask {
     pub(crate) fn send(&mut self, client: &Client, event: ClientEvent) {
         self.has_events = true;
-        client.mailbox.send(event, client.user_code.job_permits.available_permits() < JOBS_MAX / 2);
+        client.mailbox.send(event, client.code.job_permits.available_permits() < JOBS_MAX / 2);
     }
 }
 
@@ -104,7 +104,7 @@ impl Runner {
         self.interrupt();
     }
 
-    /// Lets the client join again, because it lacks a message.
+    /// Makes the client join again, because it may have missed a message.
     fn interrupt(&self) {
         self.client.handle.interrupt();
         self.client.mailbox.unsubscribe_all();

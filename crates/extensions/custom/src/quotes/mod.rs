@@ -1,7 +1,7 @@
-//! Own work on quotes, at the owner of each symbol.
+//! Quote functions, which process the updates of a symbol on its owner.
 //!
-//! Each function is a [tap](QuoteTap) of the market. The tap only merges updates in its [queue](queue), and a [thread](thread) with a low priority
-//! calls the function. So slow own code delays no publisher and no client.
+//! Each function has a [tap](QuoteTap) on the market. The tap only conflates updates in its [queue], and a [thread]
+//! with a low priority calls the function. So slow custom code delays no publisher and no client.
 
 mod publish;
 mod queue;
@@ -15,8 +15,9 @@ use serde::{Serialize, de::DeserializeOwned};
 use serde_json::value::RawValue;
 use tickwire_pubsub::Pattern;
 
+pub(crate) use self::publish::Publisher;
 pub use self::{tap::QuoteTap, update::Update};
-use super::{Error, Value};
+use super::{AppValue, Error};
 
 /// A function of the program that follows the updates of symbols.
 #[derive(Clone)]
@@ -29,9 +30,9 @@ pub struct QuotesEntry {
 /// Creates the state of a symbol: an empty one, or from its JSON.
 type CreateState = dyn Fn(Option<&RawValue>) -> Result<Box<dyn SymbolState>, Error> + Send + Sync;
 
-/// The state of one symbol with its function, without their types.
+/// The state of one symbol together with its function, with their types erased.
 trait SymbolState {
-    fn update(&mut self, value: Value, update: &Update) -> Result<(), Error>;
+    fn update(&mut self, value: AppValue, update: &Update) -> Result<(), Error>;
 
     fn encode(&self) -> Result<Box<RawValue>, Error>;
 }
@@ -46,7 +47,7 @@ impl QuotesEntry {
     pub fn new<S, F>(name: &'static str, symbols: &'static str, work: F) -> Self
     where
         S: Default + Serialize + DeserializeOwned + 'static,
-        F: Fn(Value, &mut S, &Update) -> Result<(), Error> + Send + Sync + 'static,
+        F: Fn(AppValue, &mut S, &Update) -> Result<(), Error> + Send + Sync + 'static,
     {
         let work = Arc::new(work);
         let create = move |json: Option<&RawValue>| {
@@ -58,22 +59,22 @@ impl QuotesEntry {
         Self { name, symbols, create: Arc::new(create) }
     }
 
-    /// The symbols, or the mistake in their pattern.
+    /// The pattern of the symbols, or a message if it is invalid.
     pub(super) fn pattern(&self) -> Result<Pattern, String> {
         let Self { name, symbols, .. } = *self;
         let is_of_symbols =
             |_: &Pattern| symbols == "*" || tickwire_market::Symbol::new(symbols.trim_end_matches('*')).is_ok();
-        let mistake = || {
+        let invalid = || {
             format!(
                 "the program's quotes {name:?} have the pattern {symbols:?}; expected for example \"EURUSD\" or \"EUR*\""
             )
         };
-        Pattern::parse_strict(symbols).ok().filter(is_of_symbols).ok_or_else(mistake)
+        Pattern::parse_strict(symbols).ok().filter(is_of_symbols).ok_or_else(invalid)
     }
 }
 
-impl<S: Serialize, F: Fn(Value, &mut S, &Update) -> Result<(), Error>> SymbolState for TypedState<S, F> {
-    fn update(&mut self, value: Value, update: &Update) -> Result<(), Error> {
+impl<S: Serialize, F: Fn(AppValue, &mut S, &Update) -> Result<(), Error>> SymbolState for TypedState<S, F> {
+    fn update(&mut self, value: AppValue, update: &Update) -> Result<(), Error> {
         (self.work)(value, &mut self.state, update)
     }
 

@@ -1,7 +1,8 @@
-//! Chooses the next job for the thread of one function, and the time at which a state can move. It does no I/O.
+//! Chooses the next job for the thread of one quote function, and decides when the state of a symbol can move to its
+//! new owner. It does no I/O.
 //!
-//! Each symbol has at most one waiting update, so the queue is never longer than the number of symbols. Symbols take turns in the order of their
-//! oldest waiting updates. States that must move come first.
+//! Each symbol has at most one waiting update, so the queue is never longer than the number of symbols. Symbols take
+//! turns in the order of their oldest waiting updates. States that must move come first.
 
 use std::{
     collections::BTreeMap,
@@ -19,7 +20,8 @@ use super::update::MergedUpdate;
 /// How long the previous owner of a symbol waits for a running call, before it gives the state up.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How long the new owner of a symbol waits for its state. The previous owner may have crashed, or may run a program without the function.
+/// How long the new owner of a symbol waits for its state. The previous owner may have crashed, or may run a program
+/// without the function.
 const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The symbols of one function on this node.
@@ -49,12 +51,12 @@ struct SymbolWork {
 enum StatePlace {
     /// There is no state.
     Nowhere,
-    /// At the previous owner. Updates wait until this time.
+    /// It is still on the previous owner. Updates wait for it until this time.
     Awaited(Instant),
-    /// Here, as JSON.
+    /// It is on this node, as JSON.
     Encoded(Box<RawValue>),
     /// The thread has it.
-    Held,
+    InThread,
     /// The thread has a state that nobody wants, and must drop it.
     Obsolete,
 }
@@ -83,8 +85,8 @@ pub(super) enum Job {
 /// The state with which a call begins.
 #[derive(Debug)]
 pub(super) enum Start {
-    /// The one after the call before.
-    Held,
+    /// The state that the previous call left.
+    InThread,
     Encoded(Box<RawValue>),
     Empty,
     /// An empty one, because the state has not arrived in time.
@@ -125,6 +127,7 @@ impl SymbolQueue {
         let symbol = first.remove();
         let work = self.symbols.get_mut(&symbol).expect("a symbol loses its turn when it is removed");
         work.turn = None;
+
         if work.leaves_by.is_some() {
             return Ok((symbol, Job::Release));
         }
@@ -132,8 +135,9 @@ impl SymbolQueue {
             self.symbols.remove(&symbol);
             return Ok((symbol, Job::Discard));
         };
-        let start = match std::mem::replace(&mut work.place, StatePlace::Held) {
-            StatePlace::Held => Start::Held,
+
+        let start = match std::mem::replace(&mut work.place, StatePlace::InThread) {
+            StatePlace::InThread => Start::InThread,
             StatePlace::Encoded(state) => Start::Encoded(state),
             StatePlace::Nowhere | StatePlace::Obsolete => Start::Empty,
             StatePlace::Awaited(_) => Start::Missing,
@@ -143,7 +147,7 @@ impl SymbolQueue {
 
     /// The thread no longer has the state of a symbol.
     pub(super) fn released(&mut self, symbol: &Symbol, state: Option<Box<RawValue>>, now: Instant) {
-        if let Some(work) = self.symbols.get_mut(symbol).filter(|work| work.is_held()) {
+        if let Some(work) = self.symbols.get_mut(symbol).filter(|work| work.is_in_thread()) {
             work.place = state.map_or(StatePlace::Nowhere, StatePlace::Encoded);
             self.schedule(symbol, now);
         }
@@ -165,7 +169,7 @@ impl SymbolQueue {
 
     /// Whether the removal of a symbol has to wait for the thread.
     pub(super) fn awaits_release(&self, symbol: &Symbol, now: Instant) -> bool {
-        self.symbols.get(symbol).is_some_and(|work| work.is_held() && work.leaves_by.is_some_and(|at| now < at))
+        self.symbols.get(symbol).is_some_and(|work| work.is_in_thread() && work.leaves_by.is_some_and(|at| now < at))
     }
 
     /// Removes the work of a symbol that is leaving.
@@ -176,15 +180,16 @@ impl SymbolQueue {
         let work = self.symbols.get(symbol)?;
         let state = if let StatePlace::Encoded(state) = &work.place { vec![state.clone()] } else { Vec::new() };
         let is_awaited = matches!(work.place, StatePlace::Awaited(_));
-        let removed = MovingWork { state, waiting: work.waiting, is_awaited, is_lost: work.is_held() };
+        let removed = MovingWork { state, waiting: work.waiting, is_awaited, is_lost: work.is_in_thread() };
         self.forget(symbol, now);
         Some(removed)
     }
 
-    /// Takes the work from the previous owner of a symbol. It is ignored if the function has already begun with another state.
+    /// Takes the work from the previous owner of a symbol. It is ignored if the function has already begun with another
+    /// state.
     pub(super) fn arrive(&mut self, symbol: &Symbol, mut moved: MovingWork, now: Instant) {
         let work = self.work_of(symbol, true, now);
-        if work.is_held() {
+        if work.is_in_thread() {
             return;
         }
         match moved.state.pop() {
@@ -204,7 +209,7 @@ impl SymbolQueue {
         if let Some(turn) = work.turn {
             self.turns.remove(&turn);
         }
-        if matches!(work.place, StatePlace::Held | StatePlace::Obsolete) {
+        if matches!(work.place, StatePlace::InThread | StatePlace::Obsolete) {
             self.work_of(symbol, false, now).place = StatePlace::Obsolete;
             self.schedule(symbol, now);
         }
@@ -227,7 +232,7 @@ impl SymbolQueue {
             self.turns.remove(&turn);
         }
         let at = match (&work.place, work.leaves_by, work.waiting) {
-            (StatePlace::Held, Some(_), _) => None,
+            (StatePlace::InThread, Some(_), _) => None,
             (StatePlace::Awaited(until), None, Some(_)) => Some(*until),
             (StatePlace::Obsolete, None, _) | (_, None, Some(_)) => Some(now),
             _ => return,
@@ -239,11 +244,11 @@ impl SymbolQueue {
 }
 
 impl SymbolWork {
-    fn is_held(&self) -> bool {
-        matches!(self.place, StatePlace::Held)
+    fn is_in_thread(&self) -> bool {
+        matches!(self.place, StatePlace::InThread)
     }
 
-    /// Whether it only remains until the thread has dropped the state.
+    /// Whether the entry only remains until the thread has dropped the state.
     fn is_gone(&self) -> bool {
         matches!(self.place, StatePlace::Obsolete) && self.waiting.is_none()
     }

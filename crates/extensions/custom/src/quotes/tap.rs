@@ -1,4 +1,4 @@
-//! Connects the queue of one function with the market. No own code runs here.
+//! Connects the queue of one function with the market. No custom code runs here.
 
 use std::{
     sync::Arc,
@@ -43,7 +43,7 @@ impl QuoteTap {
             entry: entry.clone(),
             delays: delays.clone(),
             symbols: entry.pattern().expect("`load` has checked the patterns"),
-            // The prefix avoids the names of built-in taps. This happens once for each function and node.
+            // The prefix avoids the names of built-in taps. The leak happens once for each function and node.
             state_name: format!("app:{}", entry.name).leak(),
             queue: Arc::new(Mutex::new(Some(SymbolQueue::default()))),
             changed: Condvar::new(),
@@ -68,7 +68,7 @@ impl QuoteTap {
     }
 
     /// Ends the thread after its present call.
-    pub fn close(&self) {
+    pub(crate) fn close(&self) {
         *self.queue.lock() = None;
         self.changed.notify_one();
     }
@@ -94,20 +94,22 @@ impl UpdateTap for QuoteTap {
         if updates.peek().is_none() {
             return;
         }
-        let mut own = HashSet::new();
+
+        let mut from_custom_code = HashSet::new();
         let mut traced = None;
         for quote in quotes {
             if quote.origin() == RecordOrigin::CustomCode {
-                own.insert(quote.symbol());
+                from_custom_code.insert(quote.symbol());
             }
             traced = traced.or_else(|| Some((quote.symbol(), quote.trace()?)));
         }
+
         self.change(|queue, now| {
-            for update in updates.filter(|update| !own.contains(&update.symbol)) {
+            for update in updates.filter(|update| !from_custom_code.contains(&update.symbol)) {
                 let offered = Offered {
                     update: MergedUpdate::new(update),
                     cause: traced.filter(|(symbol, _)| **symbol == update.symbol).map(|(_, cause)| cause),
-                    // A new epoch begins with 1, and then no node has a state to send.
+                    // After a crash, the new epoch begins with 1, and no node has a state to send.
                     follows_handover: update.resumes && update.stamp.seq > 1,
                 };
                 queue.offer(&update.symbol, offered, now);

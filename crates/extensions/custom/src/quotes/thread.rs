@@ -15,30 +15,31 @@ use super::{
     update::MergedUpdate,
 };
 use crate::{
-    Error, UserCode,
+    CustomCode, Error,
     function::{Function, THREAD_LIMIT},
     metrics::UPDATES,
     spans,
 };
 
-/// The largest state that moves, as JSON. Many states move at once, on the link that all other data uses too.
+/// The largest state that can move to a new owner, as JSON. Many states move at once, over the link that all other data
+/// uses too.
 const STATE_BYTES_MAX: usize = 1 << 20;
 
 struct QuoteThread {
-    user_code: Arc<UserCode>,
+    code: Arc<CustomCode>,
     tap: Arc<QuoteTap>,
     function: Arc<Function>,
     states: HashMap<Symbol, Box<dyn SymbolState>>,
 }
 
-impl UserCode {
+impl CustomCode {
     /// Starts a thread for each function, so that a slow one delays no other.
     pub(crate) fn start_quote_threads(self: &Arc<Self>) -> io::Result<()> {
         for tap in &self.quote_taps {
-            let user_code = Arc::clone(self);
+            let code = Arc::clone(self);
             let tap = Arc::clone(tap);
             let function = self.functions.get("quotes", tap.entry.name);
-            let run = move || QuoteThread { user_code, tap, function, states: HashMap::new() }.run();
+            let run = move || QuoteThread { code, tap, function, states: HashMap::new() }.run();
             std::thread::Builder::new().name("app-quotes".to_owned()).spawn(run)?;
         }
         Ok(())
@@ -53,7 +54,7 @@ impl UserCode {
 impl QuoteThread {
     fn run(mut self) {
         lower_priority();
-        let runtime = self.user_code.threads.handle.clone();
+        let runtime = self.code.threads.handle.clone();
         let _runtime = runtime.enter();
         while let Some((symbol, job)) = self.tap.next_job() {
             let _log = tracing::error_span!("quote", %symbol).entered();
@@ -72,17 +73,19 @@ impl QuoteThread {
     fn call(&mut self, symbol: &Symbol, start: Start, merged: MergedUpdate, cause: Option<TraceContext>) {
         let name = self.tap.entry.name;
         let _running = self.function.begin();
-        self.user_code.metrics.count(UPDATES, &[("name", name), ("outcome", "called")], 1);
-        self.user_code.metrics.count(UPDATES, &[("name", name), ("outcome", "merged")], merged.n.saturating_sub(1));
+        self.code.metrics.count(UPDATES, &[("name", name), ("outcome", "called")], 1);
+        self.code.metrics.count(UPDATES, &[("name", name), ("outcome", "merged")], merged.n.saturating_sub(1));
+
         let is_first = !self.restore(symbol, start);
         if is_first {
             self.create(symbol, None);
         }
-        let (Some(state), Ok(value)) = (self.states.get_mut(symbol), self.user_code.value()) else {
+        let (Some(state), Ok(value)) = (self.states.get_mut(symbol), self.code.value()) else {
             return self.tap.released(symbol, None);
         };
+
         let update = Update { symbol: symbol.clone(), merged, is_first };
-        let span = cause.and_then(|cause| self.user_code.begin_span(name, Some(cause)));
+        let span = cause.and_then(|cause| self.code.begin_span(name, Some(cause)));
         let call = spans::traced(span, async { self.function.call(THREAD_LIMIT, || state.update(value, &update))? });
         let Some(Err(error)) = call.now_or_never() else { return };
         self.failed(symbol, &error);
@@ -95,7 +98,7 @@ impl QuoteThread {
     /// Returns whether the symbol continues with an earlier state.
     fn restore(&mut self, symbol: &Symbol, start: Start) -> bool {
         match start {
-            Start::Held => self.states.contains_key(symbol),
+            Start::InThread => self.states.contains_key(symbol),
             Start::Encoded(json) => self.create(symbol, Some(&json)),
             Start::Empty => false,
             Start::Missing => {
@@ -130,7 +133,7 @@ impl QuoteThread {
         }
     }
 
-    /// Runs own code, and reports its failure.
+    /// Runs custom code, and reports its failure.
     fn guarded<T>(&self, symbol: &Symbol, code: impl FnOnce() -> Result<T, Error>) -> Option<T> {
         self.function.call(THREAD_LIMIT, code).flatten().inspect_err(|error| self.failed(symbol, error)).ok()
     }

@@ -1,4 +1,4 @@
-//! The update that own code gets, and the merging of waiting updates.
+//! The update that custom code gets, and the conflating of waiting updates.
 
 use std::ops::RangeInclusive;
 
@@ -7,13 +7,11 @@ use tickwire_market::{Decimal, Symbol, TapUpdate};
 
 use crate::{Error, Quote, prices};
 
-/// The share by which a float can change on its way through JSON.
-const FLOAT_ERROR: f64 = 4.0 * f64::EPSILON;
-
-/// The value of a symbol after one or several quotes. Updates that wait for your function are merged: the values are the newest ones, and
-/// [`n`](Self::n), [`low`](Self::low) and [`high`](Self::high) describe all of them.
+/// The value of a symbol after one or several quotes. Updates that wait for your function are conflated: the values are
+/// the newest ones, and [`n`](Self::n), [`low`](Self::low) and [`high`](Self::high) describe all of them.
 ///
-/// Numbers of up to 15 digits print as they were published, without zeros at their end. [`exact`](Self::exact) has all digits.
+/// Numbers of up to 15 digits print as they were published, without zeros at their end. [`exact`](Self::exact) has all
+/// digits.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Update {
     pub(super) symbol: Symbol,
@@ -21,7 +19,7 @@ pub struct Update {
     pub(super) is_first: bool,
 }
 
-/// Nodes exchange it as JSON, so new fields need a default.
+/// The numbers of an [`Update`]. They move to a symbol's new owner as JSON, so new fields need a default.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub(super) struct MergedUpdate {
     bid: Option<f64>,
@@ -35,12 +33,10 @@ pub(super) struct MergedUpdate {
     pub(super) high: Option<f64>,
     ts: i64,
     pub(super) n: u64,
-    /// Empty in an update from a node up to 0.4.0.
-    #[serde(default)]
     exact: ExactNumbers,
 }
 
-#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 struct ExactNumbers {
     bid: Option<Digits>,
     ask: Option<Digits>,
@@ -52,7 +48,7 @@ struct ExactNumbers {
     high: Option<Digits>,
 }
 
-/// A number that is a text in JSON.
+/// An exact number, which is a string in JSON.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Digits(Decimal);
 
@@ -105,13 +101,13 @@ impl Update {
         self.merged.price
     }
 
-    /// The lowest [`price`](Self::price) of the merged updates.
+    /// The lowest [`price`](Self::price) of the conflated updates.
     #[must_use]
     pub fn low(&self) -> Option<f64> {
         self.merged.low
     }
 
-    /// The highest [`price`](Self::price) of the merged updates.
+    /// The highest [`price`](Self::price) of the conflated updates.
     #[must_use]
     pub fn high(&self) -> Option<f64> {
         self.merged.high
@@ -125,12 +121,12 @@ impl Update {
         let exact = &self.merged.exact;
         Ok(Quote {
             symbol: self.symbol().to_owned(),
-            bid: to_decimal(exact.bid, self.bid())?,
-            ask: to_decimal(exact.ask, self.ask())?,
-            bid_size: to_decimal(exact.bid_size, self.bid_size())?,
-            ask_size: to_decimal(exact.ask_size, self.ask_size())?,
-            last: to_decimal(exact.last, self.last())?,
-            last_size: to_decimal(exact.last_size, self.last_size())?,
+            bid: to_decimal(exact.bid)?,
+            ask: to_decimal(exact.ask)?,
+            bid_size: to_decimal(exact.bid_size)?,
+            ask_size: to_decimal(exact.ask_size)?,
+            last: to_decimal(exact.last)?,
+            last_size: to_decimal(exact.last_size)?,
             ts: Some(self.ts()),
         })
     }
@@ -140,24 +136,26 @@ impl Update {
     /// # Errors
     /// If a number has more than 28 digits.
     pub fn exact_range(&self) -> Result<Option<RangeInclusive<prices::Decimal>>, Error> {
-        let low = to_decimal(self.merged.exact.low, self.low())?;
-        let high = to_decimal(self.merged.exact.high, self.high())?;
+        let low = to_decimal(self.merged.exact.low)?;
+        let high = to_decimal(self.merged.exact.high)?;
         Ok(low.zip(high).map(|(low, high)| low..=high))
     }
 
-    /// The publisher's time in microseconds since the Unix epoch. Without one, it is the time at which the quote was accepted.
+    /// The publisher's time in microseconds since the Unix epoch. Without one, it is the time at which the quote was
+    /// accepted.
     #[must_use]
     pub fn ts(&self) -> i64 {
         self.merged.ts
     }
 
-    /// The number of merged updates, this one included.
+    /// The number of conflated updates, this one included.
     #[must_use]
     pub fn n(&self) -> u64 {
         self.merged.n
     }
 
-    /// Whether the state is new. This is so for the first update of a symbol, after a panic, and after a crash of its previous owner.
+    /// Whether the state is new. This is so for the first update of a symbol, after a panic, and after a crash of its
+    /// previous owner.
     #[must_use]
     pub fn is_first(&self) -> bool {
         self.is_first
@@ -224,14 +222,12 @@ impl<'de> Deserialize<'de> for Digits {
     }
 }
 
-/// The float counts if it is another number, because older nodes send only floats.
-fn to_decimal(digits: Option<Digits>, float: Option<f64>) -> Result<Option<prices::Decimal>, Error> {
-    let Some(float) = float else { return Ok(None) };
-    let digits = digits.filter(|digits| (nearest_float(digits.0) - float).abs() <= float.abs() * FLOAT_ERROR);
-    Ok(Some(prices::exact(&digits.map_or_else(|| float.to_string(), |digits| digits.0.to_string()))?))
+fn to_decimal(digits: Option<Digits>) -> Result<Option<prices::Decimal>, Error> {
+    Ok(digits.map(|digits| prices::exact(&digits.0.to_string())).transpose()?)
 }
 
-/// One division rounds once, so a number of up to 15 digits equals the same literal in Rust. `Decimal::to_f64` rounds twice.
+/// One division rounds once, so a number of up to 15 digits equals the same literal in Rust. `Decimal::to_f64` rounds
+/// twice.
 fn nearest_float(number: Decimal) -> f64 {
     number.signed_mantissa() as f64 / 10_u64.pow(number.scale().into()) as f64
 }
@@ -241,12 +237,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn peak_from_an_older_node_is_in_the_exact_range() {
-        let older = serde_json::from_str(r#"{"low":1.5,"high":2.25,"ts":1,"n":2}"#).unwrap();
+    fn exact_range_includes_the_peak_of_an_earlier_update() {
+        let earlier = r#"{"low":1.5,"high":2.25,"ts":1,"n":2,"exact":{"low":"1.5","high":"2.250"}}"#;
+        let earlier = serde_json::from_str(earlier).unwrap();
         let newer = r#"{"low":1.1,"high":1.1,"ts":2,"n":1,"exact":{"low":"1.10","high":"1.10"}}"#;
-        let merged = serde_json::from_str::<MergedUpdate>(newer).unwrap().after(Some(older));
+        let merged = serde_json::from_str::<MergedUpdate>(newer).unwrap().after(Some(earlier));
         let update = Update { symbol: Symbol::new("A").unwrap(), merged, is_first: false };
-        assert_eq!(format!("{:?}", update.exact_range()), "Ok(Some(1.10..=2.25))");
+        assert_eq!(format!("{:?}", update.exact_range()), "Ok(Some(1.10..=2.250))");
     }
 
     #[test]

@@ -40,15 +40,18 @@ impl Event {
         &self.payload
     }
 
-    /// The number of updates, changes or trades that this event stands for. For [missed](Self::is_missed) ones, 0 means that it is not known.
+    /// The number of updates, changes or trades that this event stands for. For [missed](Self::is_missed) ones, 0 means
+    /// that it is not known.
     #[must_use]
     pub fn n(&self) -> u64 {
         self.n
     }
 
-    /// Whether this is the node's event `missed`, which stands in the place of lost messages. The subscription continues.
+    /// Whether this is the node's event `missed`, which stands in the place of lost messages. The subscription
+    /// continues.
     ///
-    /// The payload has `topic`, `n`, and the `reason`: `slow_consumer`, or `messages_missed` after a fault. It can also have a new `snapshot`.
+    /// The payload has `topic`, `n`, and the `reason`: `slow_consumer`, or `messages_missed` after a fault. It can also
+    /// have a new `snapshot`.
     #[must_use]
     pub fn is_missed(&self) -> bool {
         self.is_missed

@@ -1,4 +1,4 @@
-//! Reads one topic through its topic type, and opens it again after a fault.
+//! Reads one topic, and opens it again after a fault.
 
 use std::{
     sync::{Arc, OnceLock},
@@ -11,19 +11,19 @@ use tickwire_market::Answer;
 use tickwire_presence::OCCUPANCY_PREFIX;
 use tickwire_pubsub::{OriginId, Topic};
 use tickwire_topics::reading::{
-    Form, Hold, ReadError, ReadParams, ReadPermit, Updates, streams::Interruption, wait_for,
+    Form, ReadError, ReadParams, ReadPermit, TopicLease, Updates, streams::Interruption, wait_for,
 };
 
 use super::{Event, EventQueue, trades::TradeCheck};
-use crate::{Error, OwnFuture, Payload, UserCode};
+use crate::{CustomCode, CustomFuture, Error, Payload};
 
 const REOPEN_PAUSE: Duration = Duration::from_secs(1);
 
 /// One topic of one subscriber.
 pub(super) struct Subscription {
-    user_code: Arc<UserCode>,
+    code: Arc<CustomCode>,
     permit: ReadPermit,
-    /// For the next opening, so without `since`.
+    /// The parameters for opening the topic again. They have no `since`, because a new snapshot follows a fault.
     params: ReadParams,
     origin: Option<OriginId>,
     queue: EventQueue,
@@ -31,38 +31,39 @@ pub(super) struct Subscription {
     /// Events that come before all others.
     inserted: Option<BoxStream<'static, Event>>,
     interruption: Option<Arc<Interruption>>,
-    reopening: Option<OwnFuture<Self>>,
-    _hold: Option<Hold>,
+    reopening: Option<CustomFuture<Self>>,
+    _hold: Option<TopicLease>,
 }
 
 impl Subscription {
     /// Subscribes to a topic, and returns its snapshot.
     pub(super) async fn new(
-        user_code: &Arc<UserCode>,
+        code: &Arc<CustomCode>,
         name: &str,
         params: Payload,
         origin: Option<OriginId>,
     ) -> Result<(Self, Payload), Error> {
-        user_code.joined().await?;
+        code.joined().await?;
         refuse_wildcards(name)?;
-        let permit = user_code.core.catalog.permit_program(&user_code.core.settings.load(), name).map_err(refused)?;
+        let permit = code.core.catalog.permit_program(&code.core.settings.load(), name).map_err(refused)?;
         let params = permit.topic_type().read_params(params.bytes());
         let params = params.map_err(|message| Error::reported("invalid_params", message))?;
-        Self::open(Arc::clone(user_code), permit, params, origin).await.map_err(refused)
+        Self::open(Arc::clone(code), permit, params, origin).await.map_err(refused)
     }
 
     async fn open(
-        user_code: Arc<UserCode>,
+        code: Arc<CustomCode>,
         permit: ReadPermit,
         params: ReadParams,
         origin: Option<OriginId>,
     ) -> Result<(Self, Payload), ReadError> {
-        let mut queue = user_code.reader_queue(origin, params.min_interval);
+        let mut queue = code.reader_queue(origin, params.min_interval);
         let waiting = queue.subscribe(permit.topic()).expect("the queue is new");
+
         let interruption = OnceLock::<Arc<Interruption>>::new();
         let opening = {
-            let _runtime = user_code.gateway.runtime.enter();
-            permit.open(&user_code.core.settings.load(), Form::Reply, params.clone(), &|| {
+            let _runtime = code.node_runtime.enter();
+            permit.open(&code.core.settings.load(), Form::Reply, params.clone(), &|| {
                 let interruption = Arc::clone(interruption.get_or_init(Arc::default));
                 Box::new(move || interruption.happen())
             })
@@ -71,39 +72,41 @@ impl Subscription {
             Answer::Ready(opened) => opened,
             Answer::Waiting(opening) => {
                 let name = permit.name().clone();
-                let opened = user_code.gateway.on_node(async move { wait_for(&name, opening).await }).await;
+                let opened = code.node_runtime.run(async move { wait_for(&name, opening).await }).await;
                 opened.unwrap_or_else(|error| Err(ReadError::unavailable(permit.name(), "busy", error)))
             }
         }?;
-        waiting.start(opened.floor);
+        waiting.start(opened.position);
+
         let snapshot = opened.first.map_or(Payload(tickwire_pubsub::Payload::empty()), Payload::json);
         let traded = permit.symbol().filter(|_| permit.topic_type().updates() == Updates::Log);
-        user_code.metrics.subscriptions.increment(1);
+        code.metrics.subscriptions.increment(1);
         let subscription = Self {
-            queue: EventQueue::new(permit.name().clone(), queue, opened.floor, params.min_interval.is_some()),
+            queue: EventQueue::new(permit.name().clone(), queue, opened.position, params.min_interval.is_some()),
             trades: traded.map(|symbol| TradeCheck::new(symbol.clone(), &snapshot)),
-            user_code,
+            code,
             permit,
             params: ReadParams { since: None, ..params },
             origin,
             inserted: None,
             interruption: interruption.into_inner(),
             reopening: None,
-            _hold: opened.hold,
+            _hold: opened.lease,
         };
         Ok((subscription, snapshot))
     }
 
-    /// The subscription that replaces this one after a fault. It begins with the events so far, and with the notice of the loss.
-    fn reopen(&mut self) -> OwnFuture<Self> {
-        let user_code = Arc::clone(&self.user_code);
+    /// The subscription that replaces this one after a fault. It begins with the events so far, and with the notice of
+    /// the loss.
+    fn reopen(&mut self) -> CustomFuture<Self> {
+        let code = Arc::clone(&self.code);
         let permit = self.permit.clone();
         let params = self.params.clone();
         let origin = self.origin;
         let mut events = self.queue.drain();
         Box::pin(async move {
             let (mut subscription, snapshot) = loop {
-                match Self::open(Arc::clone(&user_code), permit.clone(), params.clone(), origin).await {
+                match Self::open(Arc::clone(&code), permit.clone(), params.clone(), origin).await {
                     Err(ReadError::Unavailable { .. }) => tokio::time::sleep(REOPEN_PAUSE).await,
                     opened => break opened.map_err(refused)?,
                 }
@@ -132,7 +135,7 @@ impl Subscription {
                 self.reopening = Some(self.reopen());
             } else {
                 let event = ready!(self.queue.poll_next(context.waker()));
-                self.inserted = self.trades.as_mut().and_then(|trades| trades.repair(&self.user_code, &event));
+                self.inserted = self.trades.as_mut().and_then(|trades| trades.repair(&self.code, &event));
                 if self.inserted.is_none() {
                     return Poll::Ready(Ok(event));
                 }
@@ -143,7 +146,7 @@ impl Subscription {
 
 impl Drop for Subscription {
     fn drop(&mut self) {
-        self.user_code.metrics.subscriptions.decrement(1);
+        self.code.metrics.subscriptions.decrement(1);
     }
 }
 

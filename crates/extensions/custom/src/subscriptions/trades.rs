@@ -1,4 +1,5 @@
-//! Completes the trades of a subscriber. A merged message has only the newest ones, so the others are fetched from the owner of the symbol.
+//! Completes the trades of a subscriber. A conflated message has only the newest ones, so the others are fetched from
+//! the owner of the symbol.
 
 use std::{future::ready, sync::Arc};
 
@@ -9,7 +10,7 @@ use tickwire_market::{Since, Symbol, TRADES_EVENT, TRADES_PER_MESSAGE};
 use tickwire_pubsub::Topic;
 
 use super::Event;
-use crate::{Payload, UserCode};
+use crate::{CustomCode, Payload};
 
 /// A message or a page of trades.
 #[derive(Serialize, Deserialize)]
@@ -30,7 +31,7 @@ pub(super) struct TradeCheck {
 
 /// The trades with numbers in `after + 1..=until`, which a message lacks.
 struct Gap {
-    user_code: Arc<UserCode>,
+    code: Arc<CustomCode>,
     topic: Topic,
     symbol: Symbol,
     epoch: String,
@@ -45,7 +46,7 @@ impl TradeCheck {
     }
 
     /// The events that take the place of this one. `None` if it is complete.
-    pub(super) fn repair(&mut self, user_code: &Arc<UserCode>, event: &Event) -> Option<BoxStream<'static, Event>> {
+    pub(super) fn repair(&mut self, code: &Arc<CustomCode>, event: &Event) -> Option<BoxStream<'static, Event>> {
         let message = event.payload.parse::<Trades<'_>>().ok()?;
         if self.epoch.as_deref() == Some(message.epoch) && message.absent() == 0 {
             return None;
@@ -54,10 +55,10 @@ impl TradeCheck {
         let is_new_epoch = self.epoch.replace(epoch.clone()).is_some_and(|before| before != epoch);
         let earlier = match message.seq.checked_sub(message.n).filter(|_| !is_new_epoch) {
             Some(after) => {
-                let user_code = Arc::clone(user_code);
+                let code = Arc::clone(code);
                 let topic = event.topic.clone();
                 let symbol = self.symbol.clone();
-                let gap = Gap { user_code, topic, symbol, epoch, after, until: after + message.absent() };
+                let gap = Gap { code, topic, symbol, epoch, after, until: after + message.absent() };
                 stream::unfold(gap, |mut gap| async move { Some((gap.next().await?, gap)) }).boxed()
             }
             None => stream::once(ready(Event::lost(&event.topic, message.absent()))).boxed(),
@@ -79,9 +80,9 @@ impl Gap {
     async fn fetch(&self, left: u64) -> Option<Event> {
         let since = Since::new(&self.epoch, self.after).ok()?;
         let limit = usize::try_from(left).unwrap_or(usize::MAX).min(TRADES_PER_MESSAGE);
-        let market = self.user_code.core.market.clone();
+        let market = self.code.core.market.clone();
         let symbol = self.symbol.clone();
-        let read = self.user_code.gateway.on_node(async move { market.trades(symbol, Some(since), limit).await });
+        let read = self.code.node_runtime.run(async move { market.trades(symbol, Some(since), limit).await });
         let json = read.await.ok()?.ok()?.to_json();
         let page = serde_json::from_slice::<Trades<'_>>(&json).ok()?;
         if page.epoch != self.epoch || page.n == 0 || page.seq != self.after + page.n {
@@ -95,7 +96,7 @@ impl Gap {
 }
 
 impl Trades<'_> {
-    /// How many trades before the first one it stands for.
+    /// How many earlier trades were conflated into this message, and are missing from it.
     fn absent(&self) -> u64 {
         self.n.saturating_sub(self.trades.len() as u64)
     }

@@ -1,12 +1,12 @@
-//! The sender of a request to an own route.
+//! The sender of a request to a custom route.
 
 use std::{fmt, sync::Arc};
 
 use serde_json::Value;
 use tickwire_auth::{Identity, Principal};
 
-/// The sender of a request, as an argument of a handler. A request without valid credentials gets 401, unless the handler of an open route takes
-/// an `Option<Caller>`.
+/// The sender of a request, as an argument of a handler. A request without valid credentials gets 401, unless the
+/// handler of an open route takes an `Option<Caller>`.
 #[derive(Clone)]
 pub struct Caller(pub Arc<Principal>);
 

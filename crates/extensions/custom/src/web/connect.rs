@@ -15,7 +15,7 @@ use tickwire_auth::{Auth, Principal};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{Credentials, Login};
-use crate::{Error, Node, OwnFuture, UserCode, Value, error::REFUSED, life};
+use crate::{AppValue, CustomCode, CustomFuture, Error, Node, error::REFUSED, lifecycle};
 
 /// Half of the time for which phoenix.js waits for a join.
 const HOOK_TIMEOUT: Duration = Duration::from_secs(5);
@@ -25,14 +25,14 @@ const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The connect hook of a program.
 #[derive(Clone)]
-pub struct ConnectEntry(Arc<dyn Fn(Value, Credentials) -> OwnFuture<Option<Login>> + Send + Sync>);
+pub struct ConnectEntry(Arc<dyn Fn(AppValue, Credentials) -> CustomFuture<Option<Login>> + Send + Sync>);
 
 impl ConnectEntry {
     /// Its kind and name for operators.
     pub(crate) const FUNCTION: (&str, &str) = ("hook", "connect");
 
     /// A hook that runs this function.
-    pub fn new(hook: impl Fn(Value, Credentials) -> OwnFuture<Option<Login>> + Send + Sync + 'static) -> Self {
+    pub fn new(hook: impl Fn(AppValue, Credentials) -> CustomFuture<Option<Login>> + Send + Sync + 'static) -> Self {
         Self(Arc::new(hook))
     }
 }
@@ -43,13 +43,14 @@ impl fmt::Debug for ConnectEntry {
     }
 }
 
-impl UserCode {
-    /// `None` if the program has no such hook.
+impl CustomCode {
+    /// The hook that the node asks about new clients. `None` if the program has none.
     pub fn connect_hook(self: &Arc<Self>) -> Option<Arc<dyn ConnectHook>> {
         (!self.program.connect_hooks.is_empty()).then(|| Arc::clone(self) as _)
     }
 
-    /// Asks the hook, and then the script for rights. `None` if the node must check the credentials itself. The door reports a refusal.
+    /// Asks the connect hook, and then the script of `auth.logic`. `None` if the node must check the credentials
+    /// itself. The caller reports a refusal.
     pub(crate) async fn identify(&self, credentials: Credentials) -> Result<Option<Principal>, Denied> {
         let settings = self.core.settings.load();
         let address = credentials.address.ip();
@@ -67,6 +68,7 @@ impl UserCode {
         let Some(ConnectEntry(hook)) = self.program.connect_hooks.first().cloned() else { return Ok(None) };
         let permit = Arc::clone(&self.web.hook_permits).try_acquire_owned().map_err(|_| HookRefusal::Busy)?;
         let value = self.value.read().clone().ok_or(HookRefusal::Busy)?;
+
         let (kind, name) = ConnectEntry::FUNCTION;
         let function = self.functions.get(kind, name);
         let running = function.begin();
@@ -75,10 +77,12 @@ impl UserCode {
             let decision = async { hook(value, credentials).await?.map(|it| it.into_principal(&auth)).transpose() };
             running.run(decision).await
         }));
+
         let Ok(decided) = tokio::time::timeout(HOOK_TIMEOUT, decided).await else {
             function.failed(&format!("no result within {HOOK_TIMEOUT:?}").into());
             return Err(HookRefusal::Timeout);
         };
+
         decided.map_err(|_| HookRefusal::Busy)?.map_err(|error| {
             if error.code() == REFUSED {
                 return HookRefusal::Refused(error.to_string());
@@ -88,21 +92,23 @@ impl UserCode {
         })
     }
 
-    /// The disconnects need the workers, which are built after own code.
+    /// This cannot be passed to the constructor, because it needs the socket workers, which are built after custom
+    /// code.
     pub(crate) fn set_disconnects(&self, disconnects: &Arc<Disconnects>) {
         self.web.disconnects.get_or_init(|| Arc::downgrade(disconnects));
     }
 }
 
 impl Node {
-    /// Closes all connections of a user on all nodes, like `POST /v1/disconnect`. Clients connect again, so end the user's session first.
+    /// Closes all connections of a user on all nodes, like `POST /v1/disconnect`. Clients connect again, so end the
+    /// user's session first.
     ///
     /// This waits up to 5 seconds for the other nodes. A node that is cut off closes its connections when it returns.
     ///
     /// # Errors
     /// `busy` in `App::new`, and after the node has stopped.
     pub async fn disconnect(&self, user: &str) -> Result<(), Error> {
-        life::needs_cluster("Node::disconnect")?;
+        lifecycle::needs_cluster("Node::disconnect")?;
         let disconnects = self.0.web.disconnects.get().and_then(Weak::upgrade);
         let disconnects = disconnects.ok_or_else(|| Error::busy("the node stops"))?;
         disconnects.close_everywhere(Clients::User(user.into()), DISCONNECT_TIMEOUT).await;

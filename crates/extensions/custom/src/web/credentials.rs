@@ -14,19 +14,20 @@ use tickwire_channels::handshake::{OriginMismatch, Origins, Params};
 use tickwire_node::protocols::http::host;
 use tickwire_runtime::telemetry;
 
-use crate::UserCode;
+use crate::CustomCode;
 
 /// The parts of a request by which the connect hook can identify a client.
 #[derive(Clone)]
 pub struct Credentials {
-    pub token: Option<String>,
-    pub params: Params,
-    pub headers: HeaderMap,
-    pub address: SocketAddr,
+    pub(crate) token: Option<String>,
+    pub(crate) params: Params,
+    pub(crate) headers: HeaderMap,
+    pub(crate) address: SocketAddr,
 }
 
 impl Credentials {
-    /// The unchecked token: the `authToken` or the parameter `token` of a socket, or else the credential in `x-api-key` or `Authorization: Bearer`.
+    /// The unchecked token: the `authToken` or the parameter `token` of a socket, or else the credential in `x-api-key`
+    /// or `Authorization: Bearer`.
     #[must_use]
     pub fn token(&self) -> Option<&str> {
         self.token.as_deref()
@@ -40,8 +41,8 @@ impl Credentials {
 
     /// The value of a cookie, without any decoding.
     ///
-    /// A browser also adds its cookies to the requests of foreign pages. So a page has cookies here only if it has the host of the request, or if
-    /// the `origins` of a `[[socket]]` list it. `"any"` does not count.
+    /// A browser also adds its cookies to the requests of foreign pages. So a page has cookies here only if it has the
+    /// host of the request, or if the `origins` of a `[[socket]]` list it. `"any"` does not count.
     #[must_use]
     pub fn cookie(&self, name: &str) -> Option<&str> {
         let lines = self.headers.get_all(header::COOKIE).iter();
@@ -69,7 +70,7 @@ impl fmt::Debug for Credentials {
     }
 }
 
-impl ConnectHook for UserCode {
+impl ConnectHook for CustomCode {
     fn ask<'a>(
         &'a self,
         settings: &'a ActiveSettings,
@@ -81,6 +82,7 @@ impl ConnectHook for UserCode {
             if token.is_some_and(|token| settings.auth.api_key(token, unix_now()).is_ok()) {
                 return Ok(None);
             }
+
             let mut headers = client.head.headers.clone();
             if let Err(mismatch) = check_trusted_page(settings, client.head) {
                 headers.remove(header::AUTHORIZATION);
@@ -90,6 +92,7 @@ impl ConnectHook for UserCode {
                     telemetry::refused("cookies_ignored", "the connect hook gets no cookies", &cause);
                 }
             }
+
             let query = || Params::parse(client.head.uri.query().unwrap_or_default()).unwrap_or_default();
             let params = client.params.cloned().unwrap_or_else(query);
             self.identify(Credentials { token: token.map(str::to_owned), params, headers, address: client.peer }).await
@@ -97,7 +100,8 @@ impl ConnectHook for UserCode {
     }
 }
 
-/// Checks that a page may act with the cookies of its visitor: it has the host of the request, or a `[[socket]]` lists it.
+/// Checks that a page may act with the cookies of its visitor: it has the host of the request, or a `[[socket]]` lists
+/// it.
 pub(crate) fn check_trusted_page(settings: &ActiveSettings, head: &Parts) -> Result<(), OriginMismatch> {
     if is_embedded_by_other_site(&head.headers) {
         return Err(OriginMismatch { seen: "cross-site".to_owned(), expected: "an Origin header".to_owned() });
@@ -110,7 +114,8 @@ pub(crate) fn check_trusted_page(settings: &ActiveSettings, head: &Parts) -> Res
     })
 }
 
-/// Requests for images, scripts and frames have no `Origin`, but the browser describes them (Fetch Metadata). A link has the destination `document`.
+/// Requests for images, scripts and frames have no `Origin`, but the browser describes them (Fetch Metadata). A link
+/// has the destination `document`.
 fn is_embedded_by_other_site(headers: &HeaderMap) -> bool {
     let has = |name: &str, expected: &str| headers.get(name).is_some_and(|value| value == expected);
     !headers.contains_key(header::ORIGIN) && has("sec-fetch-site", "cross-site") && !has("sec-fetch-dest", "document")

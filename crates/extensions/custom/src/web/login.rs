@@ -20,12 +20,14 @@ pub struct Login {
 }
 
 impl Login {
-    /// A user who may use all topics, without an expiry. Limits for each user, presence and disconnects use the name, which has 1 to 256 bytes.
+    /// A user who may use all topics, without an expiry. Limits for each user, presence and disconnects use the name,
+    /// which has 1 to 256 bytes.
     pub fn new(user: impl Into<String>) -> Self {
         Self { user: user.into(), allow: vec!["*".to_owned()], publish: None, claims: json!({}), lifetime: None }
     }
 
-    /// Limits the user to these topics, such as `lobby` or `ticker:*`. A star at the end is a wildcard, also if it comes from a user's name.
+    /// Limits the user to these topics, such as `lobby` or `ticker:*`. A star at the end is a wildcard, also if it
+    /// comes from a user's name.
     pub fn allow(self, patterns: impl IntoIterator<Item = impl Into<String>>) -> Self {
         Self { allow: patterns.into_iter().map(Into::into).collect(), ..self }
     }
@@ -35,12 +37,14 @@ impl Login {
         Self { publish: Some(patterns.into_iter().map(Into::into).collect()), ..self }
     }
 
-    /// Sets the data that `Client::claims` and `Caller::claims` return, like the assigns of a Phoenix socket. The client does not see it.
+    /// Sets the data that `Client::claims` and `Caller::claims` return, like the assigns of a Phoenix socket. The
+    /// client does not see it.
     pub fn claims(self, claims: Value) -> Self {
         Self { claims, ..self }
     }
 
-    /// Closes the socket or stream after this time, in whole seconds. The hook decides again when the client reconnects.
+    /// Closes the socket or stream after this time, in whole seconds. The hook decides again when the client
+    /// reconnects.
     pub fn expires_in(self, lifetime: Duration) -> Self {
         Self { lifetime: Some(lifetime), ..self }
     }

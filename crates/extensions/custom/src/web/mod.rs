@@ -1,8 +1,10 @@
-//! Own HTTP routes and the connect hook. `user_code::http` checks the requests, and this module runs the program's part of them.
+//! Custom HTTP routes and the connect hook. [`endpoint`] checks a request, and [`request`] runs the program's handler
+//! for it.
 
 mod caller;
 mod connect;
-pub(super) mod credentials;
+mod credentials;
+mod endpoint;
 mod login;
 mod request;
 mod response_body;
@@ -15,7 +17,7 @@ use parking_lot::RwLock;
 use tickwire_access::disconnect::Disconnects;
 use tokio::sync::Semaphore;
 
-pub(crate) use self::routes::MatchedRoute;
+use self::routes::MatchedRoute;
 pub use self::{
     caller::Caller,
     connect::ConnectEntry,
@@ -24,16 +26,17 @@ pub use self::{
     routes::{RouteAccess, RoutesEntry},
 };
 
-/// The most runs of the hook at the same time, and the most handlers. Anyone can start them, so they do not share the limit of channels.
+/// The most runs of the hook at the same time, and the most handlers. Anyone can start them, so they do not share the
+/// limit of channels.
 const RUNNING_MAX: usize = 16_384;
 
 /// The state of the routes and the hook on one node.
 pub(super) struct Web {
-    /// It holds the program's value, so it exists only as long as that. `None` without routes.
+    /// It holds the application value, so it exists only as long as that. `None` without routes.
     pub(super) router: RwLock<Option<Router>>,
     hook_permits: Arc<Semaphore>,
     handler_permits: Arc<Semaphore>,
-    /// Weak, because it reaches own code through the channels.
+    /// Weak, because it reaches custom code through the channels.
     disconnects: OnceLock<Weak<Disconnects>>,
 }
 

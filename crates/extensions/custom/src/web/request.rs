@@ -1,4 +1,4 @@
-//! Runs the handler of an own route on the threads of own code.
+//! Runs the handler of a custom route on the threads of custom code.
 
 use std::{sync::Arc, time::Instant};
 
@@ -13,25 +13,27 @@ use http::{StatusCode, header, request::Parts};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{MatchedRoute, RUNNING_MAX, routes::KIND};
-use crate::{Error, Node, UserCode, metrics};
+use crate::{CustomCode, Error, Node, metrics, settings::CustomSettings};
 
-impl UserCode {
-    /// Answers a request that the door has admitted. A streamed response is cut off when `rights_ended` resolves.
+impl CustomCode {
+    /// Runs the handler for a request that has passed the checks. A streamed response is cut off when `access_ended`
+    /// resolves.
     ///
     /// # Errors
     /// `busy`, `timeout` or `crashed`. They have been reported.
-    pub async fn answer(
+    pub(crate) async fn answer(
         self: &Arc<Self>,
         route: MatchedRoute,
         body: Bytes,
-        rights_ended: impl Future<Output = ()> + Send + 'static,
+        access_ended: impl Future<Output = ()> + Send + 'static,
     ) -> Result<Response, Error> {
         let MatchedRoute { mut head, name, handler, allow, .. } = route;
         let permit = Arc::clone(&self.web.handler_permits).try_acquire_owned();
-        let permit = permit.map_err(|_| Error::busy(format!("{RUNNING_MAX} handlers of own routes are running")))?;
+        let permit = permit.map_err(|_| Error::busy(format!("{RUNNING_MAX} handlers of custom routes are running")))?;
+
         head.extensions.insert(Node(Arc::clone(self)));
         let running = self.functions.get(KIND, name).begin();
-        let user_code = Arc::clone(self);
+        let code = Arc::clone(self);
         let answered = AbortOnDropHandle::new(self.spawn(async move {
             let _permit = permit;
             let answer = async {
@@ -42,11 +44,12 @@ impl UserCode {
                 if let Some(allow) = allow {
                     response.headers_mut().entry(header::ALLOW).or_insert(allow);
                 }
-                Ok(user_code.detach_body(response, running.begin(), rights_ended))
+                Ok(code.detach_body(response, running.begin(), access_ended))
             };
             running.run(answer).await
         }));
-        let timeout = self.core.settings.load().extra.app_request_timeout;
+
+        let timeout = self.core.settings.load().config.extension::<CustomSettings>().request_timeout;
         let Ok(answered) = tokio::time::timeout(timeout, answered).await else {
             let error =
                 Error::new("timeout", format!("no response within {timeout:?}; see runtime.app_request_timeout"));
@@ -56,7 +59,7 @@ impl UserCode {
         answered.map_err(|_| Error::busy("the node stops"))?
     }
 
-    /// Counts and times a response, also a refusal of the door.
+    /// Counts and times a response, including a refusal before the handler.
     pub(crate) fn count_request(&self, route: &str, method: &str, status: StatusCode, began: Instant) {
         let labels = [("route", route), ("method", method), ("status", status.as_str())];
         self.metrics.record(metrics::REQUEST_DURATION, &labels, began.elapsed().as_secs_f64());

@@ -1,4 +1,4 @@
-//! Reads the body of a response on the threads of own code, because a stream can block or panic like a handler.
+//! Reads the body of a response on the threads of custom code, because a stream can block or panic like a handler.
 
 use std::{
     io,
@@ -17,7 +17,7 @@ use hyper::body::{Frame, SizeHint};
 use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::{Error, UserCode, function::Running};
+use crate::{CustomCode, Error, function::Running};
 
 /// The body that the connection reads. The reading task waits while one frame is unsent.
 struct DetachedBody {
@@ -27,29 +27,31 @@ struct DetachedBody {
     _reader: AbortOnDropHandle<()>,
 }
 
-impl UserCode {
+impl CustomCode {
     /// Replaces the body with one that runs no code of the program.
     pub(super) fn detach_body(
         &self,
         response: Response,
         function: Running,
-        rights_ended: impl Future<Output = ()> + Send + 'static,
+        access_ended: impl Future<Output = ()> + Send + 'static,
     ) -> Response {
         let (head, body) = response.into_parts();
         if body.is_end_stream() {
             return Response::from_parts(head, Body::empty());
         }
+
         let bytes_left = body.size_hint().exact();
         let media_type = head.headers.get(header::CONTENT_TYPE);
         let is_endless = media_type.is_some_and(|it| it.as_bytes().starts_with(b"text/event-stream"));
         let closing = self.core.lifecycle.frontend.cancelled().clone();
+
         let (sender, frames) = mpsc::channel(1);
         let reader = self.threads.spawn(async move {
             let read = tokio::select! {
                 read = function.run(forward(body, &sender)) => read,
                 () = closing.cancelled(), if is_endless => Ok(()),
-                // The response to a logout must still arrive.
-                () = rights_ended, if bytes_left.is_none() => return,
+                // A response of known length is not cut off, because the response to a logout must still arrive.
+                () = access_ended, if bytes_left.is_none() => return,
             };
             match read {
                 Ok(()) => drop(sender.send(None).await),

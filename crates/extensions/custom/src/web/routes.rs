@@ -10,11 +10,13 @@ use axum::{
 };
 use http::{HeaderValue, header, request::Parts};
 use tickwire_access::mount::{Mount, segments};
+use tickwire_shared::doc::is_document_path;
 use tower::ServiceExt as _;
 
-use crate::{UserCode, Value};
+use crate::{AppValue, CustomCode};
 
-/// The first segments of the node's routes, apart from its page. Later versions can add routes there without breaking a program.
+/// The first segments of the node's routes, apart from its page. Later versions can add routes there without breaking a
+/// program.
 const RESERVED: [&str; 4] = ["v1", "udf", "demo", "mqtt"];
 
 /// The kind of function for operators.
@@ -36,16 +38,16 @@ pub enum RouteAccess {
 pub struct RoutesEntry {
     paths: Arc<[&'static str]>,
     access: RouteAccess,
-    with_value: Box<dyn Fn(Value) -> Router + Send + Sync>,
+    with_value: Box<dyn Fn(AppValue) -> Router + Send + Sync>,
 }
 
 /// A request whose route is known. No code of the program has seen it yet.
 #[derive(Clone)]
-pub struct MatchedRoute {
-    pub access: RouteAccess,
+pub(crate) struct MatchedRoute {
+    pub(crate) access: RouteAccess,
     pub(crate) head: Parts,
     /// The path as the program has written it, such as `/orders/{id}`.
-    pub name: &'static str,
+    pub(crate) name: &'static str,
     /// The program's layers and handler.
     pub(super) handler: Next,
     /// The methods of the path, if the request has another one.
@@ -53,11 +55,11 @@ pub struct MatchedRoute {
 }
 
 impl RoutesEntry {
-    /// A router whose state this function makes of the program's value.
+    /// A router whose state is derived from the application value by `state`.
     pub fn new<S: Clone + Send + Sync + 'static>(
         router: Router<S>,
         access: RouteAccess,
-        state: fn(Value) -> S,
+        state: fn(AppValue) -> S,
     ) -> Self {
         let paths = paths_of(&router);
         Self { paths, access, with_value: Box::new(move |value| router.clone().with_state(state(value))) }
@@ -75,8 +77,9 @@ impl RoutesEntry {
         self.paths.iter().filter(|path| is_reserved(mounts, path)).map(message).collect()
     }
 
-    /// The router, with a layer that returns the [`MatchedRoute`] instead of running it. So the node's threads can do the routing.
-    fn matcher(&self, value: Value) -> Router {
+    /// The router, with a layer that returns the [`MatchedRoute`] instead of running it. So the node's threads can do
+    /// the routing.
+    fn matcher(&self, value: AppValue) -> Router {
         let paths = Arc::clone(&self.paths);
         let access = self.access;
         let intercept = move |request: Request, handler: Next| {
@@ -90,8 +93,8 @@ impl RoutesEntry {
     }
 }
 
-/// axum lists the paths of a router only in its debug output. They are used for messages and labels, and never for routing. Names of functions are
-/// static, and a program adds its routers once.
+/// axum lists the paths of a router only in its debug output. They are used for messages and labels, and never for
+/// routing. Names of functions are static, and a program adds its routers once.
 fn paths_of<S>(router: &Router<S>) -> Arc<[&'static str]> {
     let text = format!("{router:?}");
     let routes = text.split("fallback_router:").next().unwrap_or_default();
@@ -102,7 +105,7 @@ fn paths_of<S>(router: &Router<S>) -> Arc<[&'static str]> {
 fn is_reserved(mounts: &[Arc<Mount>], path: &str) -> bool {
     segments(path).next().is_some_and(|first| RESERVED.contains(&first))
         || Mount::find(mounts, path).is_some()
-        || Mount::find_documents(mounts, path).is_some()
+        || is_document_path(mounts, path)
 }
 
 impl fmt::Debug for RoutesEntry {
@@ -111,12 +114,12 @@ impl fmt::Debug for RoutesEntry {
     }
 }
 
-impl UserCode {
+impl CustomCode {
     /// Joins the routers of the program.
     ///
     /// # Panics
     /// If two of them have the same route, or both have a fallback. The message of axum names the route.
-    pub(crate) fn start_routes(&self, value: &Value) {
+    pub(crate) fn start_routes(&self, value: &AppValue) {
         let entries = &self.program.routes;
         for path in entries.iter().flat_map(|entry| entry.paths.iter()) {
             self.functions.get(KIND, path);
@@ -127,11 +130,11 @@ impl UserCode {
         *self.web.router.write() = router;
     }
 
-    /// The own route of a request. `None` if the node answers it.
+    /// The custom route of a request. `None` if the node answers it.
     pub(crate) async fn find_route(&self, head: &Parts) -> Option<MatchedRoute> {
         let router = self.web.router.read().clone()?;
         let mut head = head.clone();
-        // They have the path parameters of the node's router.
+        // The extensions contain the path parameters of the node's own router.
         head.extensions.clear();
         let Ok(mut found) = router.oneshot(Request::from_parts(head, Body::empty())).await;
         let allow = found.headers_mut().remove(header::ALLOW);

@@ -5,7 +5,7 @@ fn symbol(name: &str) -> Symbol {
 }
 
 fn offered(price: f64) -> Offered {
-    let json = serde_json::json!({"price": price, "low": price, "high": price, "ts": 0, "n": 1});
+    let json = serde_json::json!({"price": price, "low": price, "high": price, "ts": 0, "n": 1, "exact": {}});
     Offered { update: serde_json::from_value(json).unwrap(), cause: None, follows_handover: false }
 }
 
@@ -51,10 +51,10 @@ fn waiting_updates_are_merged_and_symbols_take_turns() {
     for (name, price) in [("A", 5.0), ("B", 7.0), ("A", 9.0), ("A", 2.0), ("A", 4.0)] {
         queue.offer(&symbol(name), offered(price), now);
     }
-    assert_eq!(next(&mut queue, now), "A Held 4 n=4 2..9");
+    assert_eq!(next(&mut queue, now), "A InThread 4 n=4 2..9");
     queue.offer(&symbol("A"), offered(3.0), now);
     assert_eq!(next(&mut queue, now), "B Empty 7 n=1 7..7");
-    assert_eq!(next(&mut queue, now), "A Held 3 n=1 3..3");
+    assert_eq!(next(&mut queue, now), "A InThread 3 n=1 3..3");
     assert_eq!(next(&mut queue, now), "idle");
 }
 
@@ -139,7 +139,7 @@ fn state_that_arrives_after_the_timeout_is_ignored() {
         MovingWork { state: state("1").into_iter().collect(), waiting: None, is_awaited: false, is_lost: false };
     queue.arrive(&a, moved, later);
     queue.offer(&a, offered(3.0), later);
-    assert_eq!(next(&mut queue, later), "A Held 3 n=1 3..3");
+    assert_eq!(next(&mut queue, later), "A InThread 3 n=1 3..3");
 }
 
 #[test]

@@ -1,11 +1,11 @@
-//! Starts, watches and ends the own code of a node.
+//! Starts, watches and ends the custom code of a node.
 
 use std::{sync::Arc, time::Duration};
 
 use tokio::task::JoinHandle;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{Error, Node, UserCode, error::CRASHED, threads::Threads};
+use super::{CustomCode, Error, Node, error::CRASHED, threads::Threads};
 
 /// How often the node looks for blocked threads.
 const WATCH_INTERVAL: Duration = Duration::from_millis(500);
@@ -14,11 +14,13 @@ const WATCH_INTERVAL: Duration = Duration::from_millis(500);
 const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 tokio::task_local! {
-    /// Set within the function of `App::new`. Futures that it spawns can wait for the cluster, so they do not have it.
+    /// Set while the function of `App::new` runs. Futures that it spawns do not inherit this, because they are free to
+    /// wait for the cluster.
     static CREATING: ();
 }
 
-/// Fails within the function of `App::new`. Waiting would not help, because the node joins its cluster after that function.
+/// Fails within the function of `App::new`. Waiting would not help, because the node joins its cluster after that
+/// function.
 pub(super) fn needs_cluster(what: &str) -> Result<(), Error> {
     if CREATING.try_with(|()| ()).is_err() {
         return Ok(());
@@ -28,51 +30,59 @@ pub(super) fn needs_cluster(what: &str) -> Result<(), Error> {
     )))
 }
 
-/// For functions that return at once within `App::new`, but see only this node. Released programs may call them there, so they must not fail.
+/// Warns about a function that works within `App::new`, but sees only this node there.
 pub(super) fn warn_before_join(function: &str) {
     if CREATING.try_with(|()| ()).is_ok() {
         tracing::warn!(function, "App::new sees no other nodes and no saved data; move this to App::task");
     }
 }
 
-impl UserCode {
-    /// Waits until the node has joined its cluster. Before that, it would take itself for the home of every topic.
+impl CustomCode {
+    /// Waits until the node has joined its cluster. Before that, it would consider itself the leader of every room and
+    /// state.
     pub(super) async fn joined(&self) -> Result<(), Error> {
         needs_cluster("states, rooms and subscriptions")?;
         let joined = tokio::time::timeout(JOIN_TIMEOUT, self.joined.cancelled()).await;
         joined.map_err(|_| Error::busy("the node has not joined its cluster yet; App::task starts after it has"))
     }
 
-    /// Creates the program's value. The node serves nothing yet.
+    /// Creates the application value, before the node serves anything.
+    ///
+    /// # Errors
+    /// If the function of `App::new` fails or panics.
     pub async fn create_value(self: &Arc<Self>) -> Result<(), Error> {
         let create = self.program.create.as_ref().and_then(|create| create.lock().take());
         let create = create.ok_or("the program has already started a node")?;
-        let user_code = Arc::clone(self);
+        let code = Arc::clone(self);
+
         let created = AbortOnDropHandle::new(self.spawn(CREATING.scope((), async move {
-            create(Node(Arc::clone(&user_code))).await.inspect(|value| user_code.start_routes(value))
+            create(Node(Arc::clone(&code))).await.inspect(|value| code.start_routes(value))
         })));
         let value = created.await.map_err(|error| Error::new(CRASHED, error.to_string()))??;
+
         *self.value.write() = Some(value);
-        self.spawn_beside("app watch", Arc::clone(self).watch());
+        self.node_runtime.spawn("app watch", Arc::clone(self).watch());
         Ok(self.start_quote_threads()?)
     }
 
-    /// Starts the functions that need no caller. The node has joined its cluster.
-    pub fn start(self: &Arc<Self>) {
+    /// Starts the tasks and singletons, once the node has joined its cluster.
+    pub(crate) fn start(self: &Arc<Self>) {
         self.joined.cancel();
         self.start_tasks();
         self.start_singletons();
     }
 
-    /// Ends the tasks, waits for all other work, and drops the value. The node has closed its sockets, but is still linked.
-    pub async fn drain(&self, timeout: Duration) {
+    /// Ends the tasks, waits for all other work, and drops the value. The node has closed its sockets, but is still
+    /// linked.
+    pub(crate) async fn drain(&self, timeout: Duration) {
         self.stopping.cancel();
         self.end_quote_threads();
         self.running.close();
+
         let drained = async {
             self.running.wait().await;
             let value = self.take_value();
-            // The hook has logged a panic.
+            // If dropping the value panics, the panic hook has logged that.
             let _ = self.spawn(async move { drop(value) }).await;
         };
         let stalled = async {
@@ -80,6 +90,7 @@ impl UserCode {
                 tokio::time::sleep(WATCH_INTERVAL).await;
             }
         };
+
         tokio::select! {
             () = drained => {}
             () = stalled => tracing::warn!("custom code blocks all its threads, and is aborted"),
@@ -88,7 +99,7 @@ impl UserCode {
     }
 
     /// Ends everything at once.
-    pub fn end(&self) {
+    pub(crate) fn end(&self) {
         self.draining.cancel();
         self.stopping.cancel();
         let value = self.take_value();
@@ -97,36 +108,28 @@ impl UserCode {
         self.shared_threads().chain(self.task_threads.values()).for_each(Threads::end);
     }
 
-    /// Takes out everything that holds the program's value.
+    /// Takes out everything that holds the application value.
     fn take_value(&self) -> impl Send + use<> {
         (self.web.router.write().take(), self.value.write().take())
     }
 
     /// The threads that several functions use.
     fn shared_threads(&self) -> impl Iterator<Item = &Threads> {
-        std::iter::once(&self.threads).chain(&self.port_threads)
+        std::iter::once(&self.threads).chain(&self.listener_threads)
     }
 
-    /// Runs a future on the threads of own code. The drain waits for it.
+    /// Runs a future on the threads of custom code. The drain waits for it.
     pub(super) fn spawn<T: Send + 'static>(&self, work: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
         self.running.spawn_on(work, &self.threads.handle)
     }
 
-    /// The same for a connection of an own port. A blocked call must not keep it from reading the heartbeats of its device.
-    pub(super) fn spawn_for_port<T: Send + 'static>(
+    /// The same for a connection of a custom listener. These have their own pool, so that a blocked call cannot keep
+    /// them from reading heartbeats.
+    pub(super) fn spawn_for_listener<T: Send + 'static>(
         &self,
         work: impl Future<Output = T> + Send + 'static,
     ) -> JoinHandle<T> {
-        self.running.spawn_on(work, &self.port_threads.as_ref().unwrap_or(&self.threads).handle)
-    }
-
-    /// Runs a future on the node's runtime, where own code cannot block it. It is dropped at the end of the drain.
-    pub(super) fn spawn_beside(&self, name: &'static str, work: impl Future<Output = ()> + Send + 'static) {
-        let tasks = &self.core.lifecycle.backend;
-        let ended = tasks.cancelled().clone();
-        tasks.spawn(name, async move {
-            ended.run_until_cancelled(work).await;
-        });
+        self.running.spawn_on(work, &self.listener_threads.as_ref().unwrap_or(&self.threads).handle)
     }
 
     async fn watch(self: Arc<Self>) {

@@ -21,7 +21,8 @@ impl Message {
         &self.payload
     }
 
-    /// The number of the command, if this is a command to the device. Its [reply](super::Session::reply) needs the number.
+    /// The number of the command, if this is a command to the device. Its [reply](super::Session::reply) needs the
+    /// number.
     #[must_use]
     pub fn command(&self) -> Option<u64> {
         self.command

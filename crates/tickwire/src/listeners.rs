@@ -1,16 +1,18 @@
-//! Adds ports with own protocols to a program.
+//! Adds custom listeners to a program.
 
 use std::sync::Arc;
 
-use tickwire_custom::{OwnFuture, PortEntry};
+use tickwire_custom::{CustomFuture, ListenerEntry};
 
 use crate::{App, Connection, Error, app::typed};
 
 impl<T: Send + Sync + 'static> App<T> {
-    /// Adds a TCP port with your own protocol. Its address is the setting `listen.app.NAME`, or `listen.app_tls.NAME` with TLS.
+    /// Adds a TCP listener with your own protocol. Its address is the setting `listen.app.NAME`, or
+    /// `listen.app_tls.NAME` with TLS.
     ///
-    /// `serve` runs for each connection. Limits and proxies are the same as for MQTT. A panic closes only this connection. Your own errors
-    /// are reported while the connection is open. [`Error::refused`] and the errors of Tickwire's functions are not reported.
+    /// `serve` runs for each connection. Limits and proxies are the same as for MQTT. A panic closes only this
+    /// connection. Your own errors are reported while the connection is open. [`Error::refused`] and the errors of
+    /// Tickwire's functions are not reported.
     ///
     /// ```no_run
     /// use std::sync::Arc;
@@ -40,8 +42,8 @@ impl<T: Send + Sync + 'static> App<T> {
     where
         F: Future<Output = Result<(), Error>> + Send + 'static,
     {
-        let serve = move |value, connection| Box::pin(serve(typed(value), connection)) as OwnFuture<_>;
-        self.program.ports.push(PortEntry { name, serve: Arc::new(serve) });
+        let serve = move |value, connection| Box::pin(serve(typed(value), connection)) as CustomFuture<_>;
+        self.program.listeners.push(ListenerEntry { name, serve: Arc::new(serve) });
         self
     }
 }

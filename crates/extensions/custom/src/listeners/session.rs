@@ -1,6 +1,7 @@
-//! The session of a client of an own gateway: its login, subscriptions, messages and commands.
+//! The session of a client of a custom listener: its login, subscriptions, messages and commands.
 //!
-//! For the broker it is a client with a clean session, which subscribes with QoS 1 and accepts one message at a time.
+//! To the message broker, it looks like an MQTT client with a clean session, which subscribes with QoS 1 and accepts
+//! one message at a time.
 
 use std::{
     fmt,
@@ -27,8 +28,9 @@ use tickwire_broker::{
     is_valid_topic,
 };
 use tickwire_devices::messages::{
-    GUARD_MISSING, ShownTopic, Topics, is_to_user, metrics::COUNTERS, route_of, session_id, with_sender,
+    GUARD_MISSING, ShownTopic, TopicRules, is_to_user, route_of, session_id, with_sender,
 };
+use tickwire_devices::metrics::COUNTERS;
 use tickwire_mqtt::Reason;
 use tickwire_timing::RateLimit;
 use tickwire_topics::reading::ReadPermit;
@@ -37,24 +39,24 @@ use tokio::{sync::Notify, time::Sleep};
 use tokio_util::sync::WaitForCancellationFutureOwned;
 
 use super::{
-    Message, UserCodeGateway, closed,
+    DeviceGateway, Message,
     followed::{FollowedTopics, follow},
     message, not_sent, over_limit, within,
 };
 use crate::Error;
 
-/// A client of your protocol that has logged in. It has the topics, rights and limits of an MQTT client, and its topics are written as in MQTT:
-/// `ticker/EURUSD`, `sensors/+/temperature`.
+/// A client of your protocol that has logged in. It has the topics, permissions and limits of an MQTT client, and its
+/// topics are written as in MQTT: `ticker/EURUSD`, `sensors/+/temperature`.
 ///
-/// Dropping it ends the session, and nothing is kept for the next login. The node ends it too. Then each function returns the reason as its code:
-/// `token_expired`, `disconnected` by an operator or the session limit, `message_rate`, `slow_consumer`, `idle_timeout`, `max_connection_age`, `shutdown` or
-/// `internal_error`.
+/// Dropping it ends the session, and nothing is kept for the next login. The node ends it too. Then each function
+/// returns the reason as its code: `token_expired`, `disconnected` by an operator or the session limit, `message_rate`,
+/// `slow_consumer`, `idle_timeout`, `max_connection_age`, `shutdown` or `internal_error`.
 pub struct Session {
     client: Arc<LoggedIn>,
-    /// The packet identifier of the message that own code has taken last.
+    /// The packet identifier of the message that custom code has taken last.
     unfinished: Option<u16>,
     followed: FollowedTopics,
-    /// Whether the broker had the last turn. It alternates with tickers and rooms.
+    /// Whether the message broker was polled last. It alternates with the followed topics.
     is_brokers_turn: bool,
     rate_used_until: Instant,
     /// Wakes the session when its token expires.
@@ -65,8 +67,8 @@ pub struct Session {
 
 /// A client that asks for a session.
 pub(crate) struct Login {
-    /// The beginning of the client identifier.
-    pub(super) port: &'static str,
+    /// The name of the listener, with which the client identifier begins.
+    pub(super) listener: &'static str,
     pub(super) token: String,
     pub(super) certificate: Option<String>,
     pub(super) connection: admission::Connection,
@@ -75,7 +77,7 @@ pub(crate) struct Login {
 
 #[derive(Debug)]
 struct LoggedIn {
-    gateway: Arc<UserCodeGateway>,
+    gateway: Arc<DeviceGateway>,
     principal: Arc<Principal>,
     connection: Connection,
     inbox: Arc<Inbox>,
@@ -119,7 +121,7 @@ impl Inbox {
         self.client.get()?.1
     }
 
-    /// Removes the session from the broker, even if own code still has it.
+    /// Removes the session from the broker, even if custom code still has it.
     pub(super) fn close_session(&self) {
         if let Some(client) = self.client.get().and_then(|(client, _)| client.upgrade()) {
             client.connection.close();
@@ -143,22 +145,25 @@ impl Gateway for Inbox {
 
 impl Session {
     /// Identifies a client and opens its session. A device can get commands from all nodes when this returns.
-    pub(super) async fn open(gateway: Arc<UserCodeGateway>, login: Login) -> Result<Self, Error> {
-        let Login { port, token, certificate, connection, inbox } = login;
-        if gateway.devices.core.lifecycle.refuses_sockets() {
-            return Err(closed(CloseReason::Shutdown));
+    pub(super) async fn open(gateway: Arc<DeviceGateway>, login: Login) -> Result<Self, Error> {
+        let Login { listener, token, certificate, connection, inbox } = login;
+        if gateway.core.lifecycle.refuses_sockets() {
+            return Err(Error::closed(CloseReason::Shutdown));
         }
+
         let peer = connection.peer;
         let refused = |error: Denied| Error::reported(error.code(), format!("{peer}: {error}"));
-        let settings = gateway.devices.settings();
+        let settings = gateway.core.settings.load();
         let principal = settings.identify_device(Some(&token), certificate, peer.ip()).await.map_err(refused)?;
         let missing = || Error::reported("unauthorized", format!("{peer}: the login has no token"));
         let principal = Arc::new(principal.ok_or_else(missing)?);
-        let permit = gateway.devices.core.limiter.admit_socket(&connection, principal.user().map(|user| &**user));
+
+        let permit = gateway.core.limiter.admit_socket(&connection, principal.user().map(|user| &**user));
         let permit = permit.map_err(|exceeded| over_limit(exceeded, peer))?;
+
         let connecting = Connecting {
             // Several devices may share a credential, so no login replaces another one.
-            id: session_id(&principal, &format!("{port}-{:016x}", fastrand::u64(..))),
+            id: session_id(&principal, &format!("{listener}-{:016x}", fastrand::u64(..))),
             credential: Arc::clone(&principal) as _,
             is_clean: true,
             expiry: 0,
@@ -167,13 +172,15 @@ impl Session {
         };
         let connected = gateway.devices.broker.connect(connecting).await;
         let (connection, _) = connected.map_err(|refusal| Error::busy(refusal.to_string()))?;
-        if !connection.open(Arc::clone(&inbox) as _, 0) || gateway.devices.settings().end_of(&principal).is_some() {
-            return Err(closed(CloseReason::Disconnected));
+        if !connection.open(Arc::clone(&inbox) as _, 0) || gateway.core.settings.load().end_of(&principal).is_some() {
+            return Err(Error::closed(CloseReason::Disconnected));
         }
+
         let origin = SessionOrigin::connection("app", Some(peer.ip()));
         let ending = Arc::clone(&inbox);
         let close = move || ending.end(CloseReason::Disconnected);
-        let user_session = gateway.devices.core.user_sessions.start_with(&principal, origin, close);
+        let user_session = gateway.core.user_sessions.start_with(&principal, origin, close);
+
         let client = Arc::new(LoggedIn { gateway, principal, connection, inbox, user_session, _permit: permit });
         let expires_at = gate::expiry(&client.principal);
         client.inbox.client.get_or_init(|| (Arc::downgrade(&client), expires_at));
@@ -191,36 +198,41 @@ impl Session {
         })
     }
 
-    /// The name of the device or user: the `sub` of its token, or the name of its key or certificate. An anonymous client has none.
+    /// The name of the device or user: the `sub` of its token, or the name of its key or certificate. An anonymous
+    /// client has none.
     #[must_use]
     pub fn name(&self) -> Option<&str> {
         self.client.principal.name().map(|name| &**name)
     }
 
-    /// Subscribes to a topic, or to a filter with `+` and `#`. When this returns, the messages of all nodes arrive. Retained messages come first.
+    /// Subscribes to a topic, or to a filter with `+` and `#`. When this returns, the messages of all nodes arrive.
+    /// Retained messages come first.
     ///
-    /// A session can follow 256 other topics, each by its name: `ticker/EURUSD`, `room/lobby`, `$trades/IBM`, `$state/board`. Except for rooms,
-    /// they begin with their present value, and merge updates for a slow client.
+    /// A session can follow 256 other topics, each by its name: `ticker/EURUSD`, `room/lobby`, `$trades/IBM`,
+    /// `$state/board`. Except for rooms, they begin with their present value, and conflate updates for a slow client.
     ///
     /// # Errors
-    /// `forbidden`, `invalid_topic`, `unknown_symbol`, `too_many_topics`, `too_many_streams`, or the end of the session.
+    /// `forbidden`, `invalid_topic`, `unknown_symbol`, `too_many_topics`, `too_many_streams`, or the end of the
+    /// session.
     pub async fn subscribe(&mut self, filter: &str) -> Result<(), Error> {
         self.take_turn()?;
         let filter = parse_filter(filter)?;
         let client = Arc::clone(&self.client);
         let gateway = &self.client.gateway;
         let permit = client.may_subscribe(&filter).map_err(|reason| denied(reason, filter.as_str()))?;
-        let is_live = permit.is_some() || Topics(&gateway.devices.settings()).is_topic_type_wildcard(&filter);
+
+        let is_live = permit.is_some() || TopicRules(&gateway.core.settings.load()).is_topic_type_wildcard(&filter);
         if (is_live || filter.levels().starts_with("ticker/")) && (filter.has_wildcard() || filter.group().is_some()) {
             let detail = format!("{}: subscribe to each such topic by its name", ShownTopic(filter.as_str()));
             return Err(Error::reported("invalid_topic", detail));
         }
+
         let Some(permit) = permit else {
-            return gateway.on_node(async move { client.subscribe(filter).await }).await?;
+            return gateway.node_runtime.run(async move { client.subscribe(filter).await }).await?;
         };
         self.followed.check_room(&filter)?;
-        let opening = follow(Arc::clone(&gateway.devices.core.streams), Arc::clone(&client.principal), permit);
-        self.followed.insert(filter, gateway.on_node(opening).await??);
+        let opening = follow(Arc::clone(&gateway.core.streams), Arc::clone(&client.principal), permit);
+        self.followed.insert(filter, gateway.node_runtime.run(opening).await??);
         Ok(())
     }
 
@@ -232,17 +244,20 @@ impl Session {
         let _ = self.client.connection.unsubscribe(&filter);
     }
 
-    /// Publishes a message with the rights of the client. When this returns, all nodes with subscribers have it.
+    /// Publishes a message with the permissions of the client. When this returns, all nodes with subscribers have it.
     ///
-    /// A message on `user/NAME` must be JSON or text, and arrives as `{"from": SENDER, "payload": …}`. Tickers and rooms are refused.
+    /// A message on `user/NAME` must be JSON or text, and arrives as `{"from": SENDER, "payload": …}`. Tickers and
+    /// rooms are refused.
     ///
     /// # Errors
-    /// `forbidden`, `invalid_topic`, `message_too_big`, `busy`, or the end of the session. For a user also `offline`, `queue_full` or `invalid_payload`.
+    /// `forbidden`, `invalid_topic`, `message_too_big`, `busy`, or the end of the session. For a user also `offline`,
+    /// `queue_full` or `invalid_payload`.
     pub async fn publish(&mut self, topic: &str, payload: &[u8]) -> Result<(), Error> {
         self.take_turn()?;
         let LoggedIn { gateway, principal, .. } = &*self.client;
         let payload = within(payload, gateway.devices.limits.packet_bytes)?;
         let is_to_user = self.client.may_send(topic).map_err(|reason| denied(reason, topic))?;
+
         COUNTERS.published.increment(1);
         if is_to_user {
             let invalid =
@@ -252,7 +267,7 @@ impl Session {
         }
         let result = match gateway.devices.broker.publish(message(topic, payload)) {
             Published::Now(result) => result,
-            Published::Later(sending) => gateway.on_node(sending).await?,
+            Published::Later(sending) => gateway.node_runtime.run(sending).await?,
         };
         result.map(drop).map_err(not_sent)
     }
@@ -267,17 +282,20 @@ impl Session {
         let topic = format!("device/{}/replies/{command}", self.client.device().unwrap_or_default());
         self.client.may_send(&topic).map_err(|reason| denied(reason, &topic))?;
         let reply = message(&topic, within(payload, gateway.devices.limits.packet_bytes)?);
+
         COUNTERS.published.increment(1);
-        // The sender of the command has the reply at once. The result is only about other subscribers.
+        // The sender of the command gets the reply at once. Only the delivery to other subscribers can still be
+        // pending.
         if let Receiving::Running(sending) = connection.publish(reply, None, Destination::Subscribers(None)) {
-            drop(gateway.on_node(sending));
+            drop(gateway.node_runtime.run(sending));
         }
         Ok(())
     }
 
     /// Waits for the next message or command. The one before counts as delivered now.
     ///
-    /// It can be a branch of `tokio::select!`: dropping the future loses nothing. Call it often, because a full queue drops its oldest messages.
+    /// It can be a branch of `tokio::select!`: dropping the future loses nothing. Call it often, because a full queue
+    /// drops its oldest messages.
     ///
     /// # Errors
     /// The end of the session.
@@ -299,6 +317,7 @@ impl Session {
             self.client.inbox.end(CloseReason::Shutdown);
         }
         self.client.check_open()?;
+
         for _ in 0..2 {
             self.is_brokers_turn = !self.is_brokers_turn;
             if self.is_brokers_turn {
@@ -327,7 +346,7 @@ impl Session {
     /// Checks that the session is open, and counts a message of the client for `limits.messages_per_second`.
     fn take_turn(&mut self) -> Result<(), Error> {
         self.client.check_open()?;
-        let rate = NonZeroU32::new(self.client.gateway.devices.settings().config.limits.messages_per_second);
+        let rate = NonZeroU32::new(self.client.gateway.core.settings.load().config.limits.messages_per_second);
         if let Some(rate) = rate {
             let taken = RateLimit::per_second(rate).take(self.rate_used_until, Instant::now(), 1);
             self.rate_used_until = taken.map_err(|_| self.client.close(CloseReason::MessageRate))?;
@@ -346,7 +365,7 @@ impl LoggedIn {
     fn close(&self, reason: CloseReason) -> Error {
         self.inbox.end(reason);
         self.connection.close();
-        closed(self.inbox.ended().unwrap_or(reason))
+        Error::closed(self.inbox.ended().unwrap_or(reason))
     }
 
     fn check_open(&self) -> Result<(), Error> {
@@ -367,13 +386,13 @@ impl LoggedIn {
         self.gateway.devices.may_subscribe(&self.principal, filter)
     }
 
-    /// Checks the right to send on a topic. Returns whether the topic belongs to a user.
+    /// Checks the permission to publish on a topic. Returns whether the topic belongs to a user.
     fn may_send(&self, topic: &str) -> Result<bool, Reason> {
         // For MQTT clients, the decoder of packets checks this.
         if !fits_mqtt(topic) || !is_valid_topic(topic) {
             return Err(Reason::InvalidTopic);
         }
-        match Topics(&self.gateway.devices.settings()).may_publish(&self.principal, topic)? {
+        match TopicRules(&self.gateway.core.settings.load()).may_publish(&self.principal, topic)? {
             (name, None) => Ok(is_to_user(&name)),
             (_, Some(_room)) => Err(Reason::NotAuthorized),
         }
@@ -398,6 +417,7 @@ impl LoggedIn {
             retain_handling: RetainHandling::Always,
             number: None,
         };
+
         let added = self.connection.subscribe(subscribed.clone(), route).map_err(|refusal| match refusal {
             SubscribeRefusal::TooMany => {
                 Error::reported("too_many_topics", "the session has as many filters as mqtt.filters allows")

@@ -1,4 +1,4 @@
-//! The bytes of a connection, as own code reads and writes them.
+//! The bytes of a connection, as custom code reads and writes them.
 
 use std::{
     fmt, io,
@@ -20,26 +20,29 @@ use tokio::{
 };
 
 use super::{
-    ConnectionReport, Session, UserCodeGateway,
+    ConnectionReport, DeviceGateway, Session,
     session::{Inbox, Login},
 };
 use crate::Error;
 
-/// The connection of a client to one of your ports. It reads and writes bytes, with or without TLS, so the codecs of `tokio-util` fit.
+/// The connection of a client to one of your listeners. It reads and writes bytes, with or without TLS, so it works
+/// with the codecs of `tokio-util`.
 ///
 /// Call `flush` after writing: with TLS, bytes can otherwise remain in a buffer.
 ///
-/// The connection closes when your function returns. The node also closes it if the client does not log in within `limits.header_timeout`, is silent
-/// for too long, or its [`Session`] ends. After a login, your function then has one second to say goodbye, before its future is dropped.
+/// The connection closes when your function returns. The node also closes it if the client does not log in within
+/// `limits.header_timeout`, is silent for too long, or its [`Session`] ends. After a login, your function then has one
+/// second to say goodbye, before its future is dropped.
 pub struct Connection {
-    pub(super) gateway: Arc<UserCodeGateway>,
+    pub(super) gateway: Arc<DeviceGateway>,
     pub(super) certificate: Option<String>,
     pub(super) socket: Arc<SharedSocket>,
 }
 
-/// The socket of a connection. The node can take it from own code at any time, so that an endless loop keeps no socket open.
+/// The socket of a connection. The node can take it from custom code at any time, so that an endless loop keeps no
+/// socket open.
 pub(super) struct SharedSocket {
-    port: &'static str,
+    listener: &'static str,
     peer: SocketAddr,
     opened_at: Instant,
     pub(super) state: Mutex<SocketState>,
@@ -50,7 +53,7 @@ pub(super) struct SharedSocket {
 
 pub(super) struct SocketState {
     stream: Option<Box<dyn ByteStream>>,
-    /// The permits of the connection, until a login takes them.
+    /// What the connection counts towards the limits. A login takes it over.
     admitted: Option<admission::Connection>,
     read_at: Instant,
     idle_timeout: Duration,
@@ -65,35 +68,37 @@ impl Connection {
         self.socket.peer
     }
 
-    /// Sets the heartbeat: the node closes the connection when your function has read no byte for this long. The default and the maximum are one and a
-    /// half times `mqtt.keep_alive_max`.
+    /// Sets the heartbeat: the node closes the connection when your function has read no byte for this long. The
+    /// default and the maximum are one and a half times `mqtt.keep_alive_max`.
     pub fn set_idle_timeout(&self, timeout: Duration) {
         let longest = self.gateway.idle_timeout_max();
         self.socket.state.lock().idle_timeout = timeout.min(longest);
         self.socket.inbox.changed.notify_one();
     }
 
-    /// Identifies the client by a token or an API key. With an empty token, its TLS certificate names it. A connection has one attempt.
+    /// Identifies the client by a token or an API key. With an empty token, its TLS certificate names it. A connection
+    /// has one attempt.
     ///
     /// When this returns, commands from all nodes reach the device.
     ///
     /// # Errors
-    /// `unauthorized`, `token_invalid`, `token_expired`, `key_invalid` or `key_expired` for a wrong credential; `connections_per_user` or
-    /// `accepts_per_address` at a limit; `keys_unavailable`, `busy` or `shutdown` if the client should try again; `repeated_login` for a second attempt.
+    /// `unauthorized`, `token_invalid`, `token_expired`, `key_invalid` or `key_expired` for a wrong credential;
+    /// `connections_per_user` or `accepts_per_address` at a limit; `keys_unavailable`, `busy` or `shutdown` if the
+    /// client should try again; `repeated_login` for a second attempt.
     pub async fn login(&mut self, token: &str) -> Result<Session, Error> {
         let admitted = self.socket.state.lock().admitted.take();
         let connection = admitted
             .ok_or_else(|| Error::reported("repeated_login", format!("{} has tried to log in before", self.peer())))?;
         let inbox = Arc::clone(&self.socket.inbox);
         let certificate = self.certificate.take();
-        let login = Login { port: self.socket.port, token: token.to_owned(), certificate, connection, inbox };
-        self.gateway.on_node(Session::open(Arc::clone(&self.gateway), login)).await?
+        let login = Login { listener: self.socket.listener, token: token.to_owned(), certificate, connection, inbox };
+        self.gateway.node_runtime.run(Session::open(Arc::clone(&self.gateway), login)).await?
     }
 }
 
 impl SharedSocket {
     pub(super) fn new(
-        port: &'static str,
+        listener: &'static str,
         stream: Box<dyn ByteStream>,
         admitted: admission::Connection,
         idle_timeout: Duration,
@@ -108,7 +113,7 @@ impl SharedSocket {
             is_lost: false,
         };
         Self {
-            port,
+            listener,
             peer,
             opened_at,
             state: Mutex::new(state),
@@ -121,7 +126,7 @@ impl SharedSocket {
     pub(super) fn report(&self) -> ConnectionReport {
         let idle = self.state.lock().read_at.elapsed();
         ConnectionReport {
-            port: self.port,
+            listener: self.listener,
             peer: self.peer,
             user: self.inbox.name(),
             idle,
@@ -135,7 +140,7 @@ impl SharedSocket {
         state.read_at + state.idle_timeout
     }
 
-    /// Takes the socket from own code, whose reads and writes fail from now on.
+    /// Takes the socket from custom code, whose reads and writes fail from now on.
     pub(super) fn take(&self) -> Option<Box<dyn ByteStream>> {
         let mut state = self.state.lock();
         state.admitted = None;
@@ -193,7 +198,7 @@ impl AsyncWrite for Connection {
 impl fmt::Debug for Connection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Connection")
-            .field("port", &self.socket.port)
+            .field("port", &self.socket.listener)
             .field("peer", &self.socket.peer)
             .finish_non_exhaustive()
     }

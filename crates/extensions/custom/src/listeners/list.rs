@@ -1,4 +1,4 @@
-//! The open connections of own ports, for `observe sockets`.
+//! The open connections of custom listeners, for `observe sockets`.
 
 use std::{cmp::Reverse, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -7,9 +7,9 @@ use slab::Slab;
 use tickwire_workers::survey::{SocketOrder, SocketQuery};
 
 use super::connection::SharedSocket;
-use crate::UserCode;
+use crate::CustomCode;
 
-/// The connections of all own ports of a node.
+/// The connections of all custom listeners of a node.
 #[derive(Default)]
 pub(crate) struct ConnectionList(Mutex<Slab<Arc<SharedSocket>>>);
 
@@ -22,7 +22,7 @@ pub(super) struct ConnectionListing<'a> {
 /// A connection, as operators see it.
 #[derive(Debug)]
 pub(crate) struct ConnectionReport {
-    pub(crate) port: &'static str,
+    pub(crate) listener: &'static str,
     pub(crate) peer: SocketAddr,
     /// `None` before the login, and for anonymous clients.
     pub(crate) user: Option<Arc<str>>,
@@ -51,13 +51,14 @@ impl ConnectionReport {
     }
 }
 
-impl UserCode {
-    /// The number of connections at own ports.
+impl CustomCode {
+    /// The number of connections at custom listeners.
     pub(crate) fn connection_count(&self) -> usize {
         self.connections.0.lock().len()
     }
 
-    /// The connections that come first in the order of the query. They have only an idle time and an age to be sorted by.
+    /// The connections that come first in the order of the query. They have only an idle time and an age to be sorted
+    /// by.
     pub(crate) fn connection_reports(&self, query: &SocketQuery) -> Vec<ConnectionReport> {
         let sockets: Vec<_> = self.connections.0.lock().iter().map(|(_, socket)| Arc::clone(socket)).collect();
         let filter = query.filter.to_lowercase();

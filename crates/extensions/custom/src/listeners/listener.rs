@@ -1,11 +1,11 @@
-//! Runs the own function of a port for each connection, and closes the connections whose time has ended.
+//! Runs the function of a custom listener for each connection, and closes connections that time out.
 
 use std::{fmt, net::SocketAddr, sync::Arc, time::Duration};
 
 use ::metrics::counter;
 use futures_util::future::BoxFuture;
 use tickwire_access::admission;
-use tickwire_config::Settings;
+use tickwire_config::Config;
 use tickwire_node::protocols::listener::{AcceptedStream, ByteStream, PortProtocol};
 use tickwire_runtime::telemetry;
 use tickwire_workers::{CloseReason, metrics::DISCONNECTS};
@@ -18,48 +18,44 @@ use tokio::{
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{Connection, connection::SharedSocket};
-use crate::{Error, OwnFuture, UserCode, Value, function::Function};
+use crate::{AppValue, CustomCode, CustomFuture, Error, function::Function};
 
-/// How long a function may take to say goodbye, and then its client to read it.
+/// How long a function may take to send a final message, and how long its client then has to read it.
 const GOODBYE: Duration = Duration::from_secs(1);
 
-/// The most connections of a port whose functions have not begun. They stay in memory while own code blocks its threads.
+/// The most connections of a listener whose functions have not started yet. They pile up while custom code blocks its
+/// threads.
 const STARTING_MAX: usize = 16_384;
 
-/// A port of the program.
+/// A custom listener of the program.
 #[derive(Clone)]
-pub struct PortEntry {
+pub struct ListenerEntry {
     /// The key of its address in `listen.app`.
     pub name: &'static str,
     /// Serves one connection.
-    pub serve: Arc<dyn Fn(Value, Connection) -> OwnFuture<()> + Send + Sync>,
+    pub serve: Arc<dyn Fn(AppValue, Connection) -> CustomFuture<()> + Send + Sync>,
 }
 
-/// A port of the program on one node.
-pub(crate) struct OwnPort {
-    user_code: Arc<UserCode>,
-    entry: PortEntry,
+/// A custom listener on a running node.
+pub(crate) struct CustomListener {
+    code: Arc<CustomCode>,
+    entry: ListenerEntry,
     function: Arc<Function>,
     starting: Arc<Semaphore>,
 }
 
-impl OwnPort {
-    /// The port with this name. `None` if the program has no such port.
-    pub(crate) fn find(user_code: &Arc<UserCode>, name: &str) -> Option<Self> {
-        let entry = user_code.program.ports.iter().find(|entry| entry.name == name)?.clone();
-        let function = user_code.functions.get("port", entry.name);
-        Some(Self {
-            user_code: Arc::clone(user_code),
-            entry,
-            function,
-            starting: Arc::new(Semaphore::new(STARTING_MAX)),
-        })
+impl CustomListener {
+    /// The listener with this name. `None` if the program has none.
+    pub(crate) fn find(code: &Arc<CustomCode>, name: &str) -> Option<Self> {
+        let entry = code.program.listeners.iter().find(|entry| entry.name == name)?.clone();
+        let function = code.functions.get("port", entry.name);
+        Some(Self { code: Arc::clone(code), entry, function, starting: Arc::new(Semaphore::new(STARTING_MAX)) })
     }
 }
 
-impl PortProtocol for OwnPort {
+impl PortProtocol for CustomListener {
     fn has_proxy_protocol(&self) -> bool {
-        self.user_code.gateway.devices.limits.proxy_protocol
+        self.code.gateway.devices.limits.proxy_protocol
     }
 
     /// This runs on the runtime of the node.
@@ -67,22 +63,25 @@ impl PortProtocol for OwnPort {
         Box::pin(async move {
             let certificate = stream.certificate();
             let stream = stream.into_bytes().await;
-            let gateway = Arc::clone(&self.user_code.gateway);
+            let gateway = Arc::clone(&self.code.gateway);
             let peer = admitted.peer;
             let socket =
                 Arc::new(SharedSocket::new(self.entry.name, stream, admitted.clone(), gateway.idle_timeout_max()));
-            let listing = self.user_code.connections.add(&socket);
+            let listing = self.code.connections.add(&socket);
             let connection = Connection { gateway, certificate, socket: Arc::clone(&socket) };
             let Ok(mut function) = self.start(connection).map(AbortOnDropHandle::new) else { return };
+
             let inbox = &socket.inbox;
             let (reason, has_returned) = tokio::select! {
                 returned = &mut function => (returned.unwrap_or(CloseReason::InternalError), true),
                 reason = self.watch(&socket, peer, login_by) => (reason, false),
             };
+
             drop(listing);
             inbox.end(reason);
             inbox.close_session();
             counter!(DISCONNECTS, "reason" => inbox.ended().unwrap_or(reason).as_str()).increment(1);
+
             if !has_returned && inbox.is_logged_in() {
                 let _ = timeout(GOODBYE, &mut function).await;
             }
@@ -94,16 +93,16 @@ impl PortProtocol for OwnPort {
     }
 }
 
-impl OwnPort {
-    /// Starts the own function. Its result says why the connection ends.
+impl CustomListener {
+    /// Starts the custom function. Its result says why the connection ends.
     fn start(&self, connection: Connection) -> Result<JoinHandle<CloseReason>, Error> {
-        let value = self.user_code.value()?;
+        let value = self.code.value()?;
         let starting = Arc::clone(&self.starting).try_acquire_owned();
         let starting = starting.map_err(|_| Error::busy(format!("{STARTING_MAX} connections wait for custom code")))?;
         let socket = Arc::clone(&connection.socket);
         let running = self.function.begin();
         let serve = Arc::clone(&self.entry.serve);
-        Ok(self.user_code.spawn_for_port(async move {
+        Ok(self.code.spawn_for_listener(async move {
             drop(starting);
             let result = running.run(async move { serve(value, connection).await }).await;
             let is_over = socket.state.lock().is_lost || socket.inbox.ended().is_some();
@@ -123,9 +122,9 @@ impl OwnPort {
 
     /// Resolves when the node must close the connection.
     async fn watch(&self, socket: &SharedSocket, peer: SocketAddr, login_by: Instant) -> CloseReason {
-        let gateway = &self.user_code.gateway;
-        let draining = gateway.devices.core.lifecycle.frontend.cancelled();
-        let retires_at = gateway.devices.core.limiter.retires_at().map(Instant::from_std);
+        let gateway = &self.code.gateway;
+        let draining = gateway.core.lifecycle.frontend.cancelled();
+        let retires_at = gateway.core.limiter.retires_at().map(Instant::from_std);
         let mut drained_at = None;
         loop {
             let inbox = &socket.inbox;
@@ -139,6 +138,7 @@ impl OwnPort {
                     format_args!("{peer}: no login at the port {:?} in limits.header_timeout", self.entry.name);
                 telemetry::refused("login_timeout", "connection refused", &detail);
             }
+
             let deadlines = [
                 (login_by, CloseReason::IdleTimeout),
                 (inbox.expires_at().map(Instant::from_std), CloseReason::TokenExpired),
@@ -151,12 +151,13 @@ impl OwnPort {
             if at <= now {
                 return reason;
             }
+
             tokio::select! {
                 () = sleep_until(at) => {}
                 () = inbox.changed.notified() => {}
                 () = draining.cancelled(), if drained_at.is_none() => {
                     // The clients must not all reconnect at once.
-                    let spread = gateway.devices.settings().config.drain.spread;
+                    let spread = gateway.core.settings.load().config.drain.spread;
                     drained_at = Some(Instant::now() + spread.mul_f64(fastrand::f64()));
                 }
             }
@@ -164,32 +165,33 @@ impl OwnPort {
     }
 }
 
-/// Closing a connection with unread bytes resets it, and the client loses the last bytes. So this waits until the client closes.
+/// Closing a connection with unread bytes resets it, and the client loses the last bytes. So this waits until the
+/// client closes.
 async fn close(mut stream: Box<dyn ByteStream>) -> std::io::Result<()> {
     stream.shutdown().await?;
     while stream.read(&mut [0; 512]).await? > 0 {}
     Ok(())
 }
 
-/// Warnings about ports without an address, and about addresses without a port.
-pub(crate) fn address_warnings(ports: &[PortEntry], settings: &Settings) -> Vec<String> {
-    let addresses = &settings.own_ports;
-    let closed = ports.iter().filter(|port| addresses.iter().all(|set| set.name != port.name));
-    let closed =
-        closed.map(|PortEntry { name, .. }| format!("the program's port {name:?} is closed; set listen.app.{name}"));
-    let unused = addresses.iter().filter(|set| ports.iter().all(|port| port.name != set.name));
+/// Warnings about listeners without an address, and about addresses without a listener.
+pub(crate) fn address_warnings(listeners: &[ListenerEntry], config: &Config) -> Vec<String> {
+    let addresses = &config.listen.custom;
+    let closed = listeners.iter().filter(|listener| addresses.iter().all(|set| set.name != listener.name));
+    let closed = closed
+        .map(|ListenerEntry { name, .. }| format!("the program's port {name:?} is closed; set listen.app.{name}"));
+    let unused = addresses.iter().filter(|set| listeners.iter().all(|listener| listener.name != set.name));
     closed
         .chain(unused.map(|set| format!("{} has no effect, because the program has no such port", set.key())))
         .collect()
 }
 
-impl fmt::Debug for PortEntry {
+impl fmt::Debug for ListenerEntry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.name)
     }
 }
 
-impl fmt::Debug for OwnPort {
+impl fmt::Debug for CustomListener {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.entry.fmt(f)
     }

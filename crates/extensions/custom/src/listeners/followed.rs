@@ -1,4 +1,4 @@
-//! The topics of topic types that a session follows.
+//! The topics that a session follows outside of the message broker, such as tickers and rooms.
 
 use std::{
     collections::VecDeque,
@@ -39,7 +39,7 @@ pub(super) async fn follow(
 }
 
 impl FollowedTopics {
-    /// Checks that there is room for a topic.
+    /// Checks that the session may follow one more topic.
     pub(super) fn check_room(&self, filter: &Filter) -> Result<(), Error> {
         if self.0.iter().filter(|(known, _)| known != filter).count() >= TOPICS_MAX {
             let detail = format!("a session can follow {TOPICS_MAX} tickers and rooms");

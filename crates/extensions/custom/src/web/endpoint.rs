@@ -1,4 +1,4 @@
-//! The way of a request to an own route: its origin, its credentials and its body are checked before the program sees it.
+//! Checks the origin, the credentials and the body of a request to a custom route, before the program sees it.
 
 use std::{
     future::{pending, poll_fn},
@@ -27,34 +27,37 @@ use tickwire_node::{
 use tickwire_runtime::telemetry;
 use tokio::sync::OnceCell;
 
-use super::{Caller, Error, MatchedRoute, RouteAccess, UserCode, web::credentials::check_trusted_page};
+use super::{Caller, MatchedRoute, RouteAccess, credentials::check_trusted_page};
+use crate::{CustomCode, Error};
 
 /// Identifies the caller when it is first needed, so that an open route costs no run of the connect hook.
 struct LazyCaller {
-    user_code: Arc<UserCode>,
-    /// As the client has sent it.
+    code: Arc<CustomCode>,
+    /// The head of the request, as the client sent it.
     head: Parts,
     peer: SocketAddr,
     identified: OnceCell<Result<Caller, Denied>>,
 }
 
-impl Endpoint for UserCode {
+impl Endpoint for CustomCode {
     fn serve(self: Arc<Self>, _: &Arc<Node>, request: Request) -> BoxFuture<'_, ControlFlow<Response, Request>> {
         Box::pin(async move {
             if !self.may_route(request.uri().path()) {
                 return ControlFlow::Continue(request);
             }
+
             let began = Instant::now();
             let (mut head, body) = request.into_parts();
             let peer = head.extensions.get::<Connection>().map(|connection| connection.peer);
             let Some((route, peer)) = self.find_route(&head).await.zip(peer) else {
                 return ControlFlow::Continue(Request::from_parts(head, body));
             };
+
             let name = route.name;
             let method = method_label(&head.method);
             // The connection would count for the limits as long as the program keeps the request.
             head.extensions.clear();
-            let caller = LazyCaller { user_code: Arc::clone(&self), head, peer, identified: OnceCell::new() };
+            let caller = LazyCaller { code: Arc::clone(&self), head, peer, identified: OnceCell::new() };
             let response = admit_and_answer(Arc::new(caller), route, body).await.into_response();
             self.count_request(name, method, response.status(), began);
             ControlFlow::Break(response)
@@ -67,7 +70,7 @@ async fn admit_and_answer(
     mut route: MatchedRoute,
     body: Body,
 ) -> Result<Response, HttpProblem> {
-    let settings = caller.user_code.core.settings.load();
+    let settings = caller.code.core.settings.load();
     let head = &mut route.head;
     if !head.method.is_safe() {
         check_trusted_page(&settings, head).map_err(|mismatch| {
@@ -76,16 +79,19 @@ async fn admit_and_answer(
             HttpProblem::forbidden("origin_not_allowed", detail)
         })?;
     }
+
     if route.access == RouteAccess::Credentials {
         caller.get().await?;
     }
+
     let body = body::read(&head.headers, body, settings.config.limits.body_bytes).await?;
     if head.headers.remove(header::CONTENT_ENCODING).is_some() {
         head.headers.insert(header::CONTENT_LENGTH, body.len().into());
     }
     head.extensions.insert(ConnectInfo(caller.peer));
     head.extensions.insert(Arc::clone(&caller));
-    let answered = caller.user_code.answer(route, body, Arc::clone(&caller).rights_ended()).await;
+
+    let answered = caller.code.answer(route, body, Arc::clone(&caller).access_ended()).await;
     let mut response = answered.map_err(|error| problem_of(&error))?;
     if caller.identified.initialized() {
         // A shared cache must not give the response to other users.
@@ -104,24 +110,24 @@ impl LazyCaller {
     }
 
     async fn identify(&self) -> Result<Caller, Denied> {
-        let settings = self.user_code.core.settings.load();
+        let settings = self.code.core.settings.load();
         let principal = Unidentified::request(&self.head, self.peer)
-            .identify(&settings, self.user_code.connect_hook().as_deref())
+            .identify(&settings, self.code.connect_hook().as_deref())
             .await?;
         match principal.identity() {
             Identity::Anonymous => Err(unauthorized()),
-            // The key of a site only reads its topics.
-            Identity::ApiKey(name) if settings.extra.site_keys.contains_key(&**name) => Err(unauthorized()),
+            // The key of an edge location may only read its topics.
+            Identity::ApiKey(name) if settings.config.site_keys.contains_key(&**name) => Err(unauthorized()),
             _ => Ok(Caller(Arc::new(principal))),
         }
     }
 
-    /// Resolves when the credential expires or is withdrawn, or its user is disconnected.
-    async fn rights_ended(self: Arc<Self>) {
+    /// Resolves when the credential expires or is revoked, or its user is disconnected.
+    async fn access_ended(self: Arc<Self>) {
         let Some(Ok(Caller(principal))) = self.identified.get() else { return pending().await };
         let expired = gate::expiry(principal).map(|end| tokio::time::sleep_until(end.into()));
         let withdrawn = self
-            .user_code
+            .code
             .core
             .settings
             .watch_rights(principal)
