@@ -80,8 +80,8 @@ pub(super) struct ClaimRules {
 impl ClaimRules {
     pub(super) fn new(config: &JwtConfig, licence: LicenceClaims, counts_users: bool) -> Self {
         Self {
-            issuers: config.issuers().map(str::to_owned).collect(),
-            audiences: config.audiences().map(str::to_owned).collect(),
+            issuers: config.issuers.clone(),
+            audiences: config.audiences.clone(),
             leeway: config.leeway.as_secs(),
             licence,
             counts_users,

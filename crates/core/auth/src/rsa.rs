@@ -2,7 +2,8 @@
 
 use ring::signature::{self, RsaParameters};
 
-/// A padding and a hash function. The released [`TokenAlgorithm`](crate::TokenAlgorithm) calls every RSA key `RS256`.
+/// A padding and a hash function. [`TokenAlgorithm`](crate::TokenAlgorithm) is the type of a key, and calls every RSA
+/// key `RS256`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RsaAlgorithm(&'static str);
 

@@ -117,25 +117,13 @@ pub struct JwtConfig {
     pub jwks_refresh: Duration,
     /// The minimum time between two fetches that are triggered by tokens with an unknown key.
     pub jwks_cooldown: Duration,
-    /// The required value of the claim `iss`. Several accepted values are on one line each.
-    pub issuer: Option<String>,
-    /// The required value of the claim `aud`. Several accepted values are on one line each. If it is not set, tokens with an `aud` are refused, because
-    /// they were issued for another service.
-    pub audience: Option<String>,
+    /// The accepted values of the claim `iss`. If there are none, any issuer is accepted.
+    pub issuers: Vec<String>,
+    /// The accepted values of the claim `aud`. If there are none, tokens with an `aud` are refused, because they were
+    /// issued for another service.
+    pub audiences: Vec<String>,
     /// How far the signer's clock may be ahead. This applies to `nbf` only.
     pub leeway: Duration,
-}
-
-impl JwtConfig {
-    /// The accepted values of the claim `iss`.
-    pub fn issuers(&self) -> impl Iterator<Item = &str> {
-        self.issuer.iter().flat_map(|values| values.split('\n'))
-    }
-
-    /// The accepted values of the claim `aud`.
-    pub(crate) fn audiences(&self) -> impl Iterator<Item = &str> {
-        self.audience.iter().flat_map(|values| values.split('\n'))
-    }
 }
 
 /// `pem_file`, or one `[[auth.jwt.pem]]`: a PEM file with public keys.

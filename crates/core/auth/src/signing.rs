@@ -141,14 +141,14 @@ fn claims(config: &JwtConfig, grant: &Grant, now: u64) -> Value {
     if let Some(publish) = &grant.publish {
         claims["publish"] = texts(publish).into();
     }
-    if let Some(issuer) = config.issuers().next() {
+    if let Some(issuer) = config.issuers.first() {
         claims["iss"] = issuer.replace(TENANT_PLACEHOLDER, TENANT).into();
         if issuer.contains(TENANT_PLACEHOLDER) {
             claims["tid"] = TENANT.into();
         }
     }
-    if let Some(audience) = config.audiences().next() {
-        claims["aud"] = audience.into();
+    if let Some(audience) = config.audiences.first() {
+        claims["aud"] = audience.as_str().into();
     }
     claims
 }

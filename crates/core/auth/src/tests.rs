@@ -26,8 +26,8 @@ pub(super) fn defaults() -> AuthConfig {
         jwks_url: None,
         jwks_refresh: Duration::from_secs(600),
         jwks_cooldown: Duration::from_secs(30),
-        issuer: None,
-        audience: None,
+        issuers: Vec::new(),
+        audiences: Vec::new(),
         leeway: Duration::from_secs(5),
     };
     let anonymous = AnonymousRights { read: true, write: false };
@@ -225,8 +225,8 @@ fn tokens_with_invalid_signature_are_refused() {
 #[test]
 fn configured_issuer_and_audience_are_required() {
     let mut config = config();
-    config.jwt.issuer = Some("id.example".to_owned());
-    config.jwt.audience = Some("tickwire".to_owned());
+    config.jwt.issuers = vec!["id.example".to_owned()];
+    config.jwt.audiences = vec!["tickwire".to_owned()];
     let auth = Auth::new(&config, AuthOptions::default());
     for (claims, says) in [
         (json!({"exp": NOW + 60, "iss": "id.example", "aud": ["other", "tickwire"]}), None),

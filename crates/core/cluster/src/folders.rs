@@ -187,7 +187,7 @@ impl FolderRegister {
         self.records.entry(name.to_owned()).or_default().merge(record);
     }
 
-    /// Notes a node of a version that does not say whether it has a folder.
+    /// Notes a node that a store of version 0.4.0 lists without marks.
     pub fn see_unmarked(&mut self, name: &str, seen: u64) {
         self.add(name, &FolderRecord { seen, ..FolderRecord::default() });
     }

@@ -270,12 +270,6 @@ impl Network {
         self.state.lock().links.contains_key(&(from.clone(), to.clone()))
     }
 
-    /// Whether one node considers another one alive.
-    #[must_use]
-    pub fn considers_alive(&self, by: &NodeId, node: &NodeId) -> bool {
-        self.state.lock().nodes.get(by).is_some_and(|entry| entry.alive.contains(node))
-    }
-
     /// The running nodes.
     #[must_use]
     pub fn nodes(&self) -> Vec<NodeId> {

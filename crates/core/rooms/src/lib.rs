@@ -7,7 +7,7 @@
 //!
 //! A room with a history has a *home*: the node that would own a symbol with the name of the room. The home gives each message its position. Every
 //! node with members has a *replica* of the room, which it compares with the home after each event that may have lost a message. A room without a
-//! history has no state. Its members are interrupted after each such event. The ADRs *room-homes* and *rooms-catch-up* give the reasons.
+//! history has no state. Its members are interrupted after each such event. `docs/design/rooms.md` gives the reasons.
 //!
 //! [`Rooms`] sends through [`PubSub`] and a [`PeerClient`]. Its [`Host`] supplies the time, and one task of the host polls [`Rooms::run`].
 

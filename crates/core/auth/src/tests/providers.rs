@@ -11,10 +11,10 @@ use crate::{LicenceClaims, Role};
 const TENANT: &str = "11111111-2222-3333-4444-555555555555";
 
 fn config_with(issuers: &[&str], audiences: &[&str]) -> AuthConfig {
-    let lines = |values: &[&str]| (!values.is_empty()).then(|| values.join("\n"));
+    let owned = |values: &[&str]| values.iter().map(ToString::to_string).collect();
     let mut config = config();
-    config.jwt.issuer = lines(issuers);
-    config.jwt.audience = lines(audiences);
+    config.jwt.issuers = owned(issuers);
+    config.jwt.audiences = owned(audiences);
     config
 }
 

@@ -24,11 +24,6 @@ impl ActiveSettings {
     }
 
     /// The edge node that has the key with this name.
-    pub fn site(&self, name: &str) -> Actor<'_> {
-        self.edge_node(name)
-    }
-
-    /// The edge node that has the key with this name.
     pub fn edge_node(&self, name: &str) -> Actor<'_> {
         Actor::EdgeNode(self.config.site_keys.get(name))
     }
