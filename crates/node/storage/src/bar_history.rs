@@ -197,8 +197,6 @@ impl BarArchive {
                     missing.extend((unreadable > 0).then(|| node.name.to_string()));
                     parts.push(bars);
                 }
-                // Its version has no store, or no bars of trades.
-                Err(CallError::NotUnderstood) => {}
                 answer => {
                     tracing::debug!(%node, ?answer, "node does not answer; its bars are missing");
                     missing.insert(node.name.to_string());

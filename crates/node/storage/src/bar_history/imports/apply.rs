@@ -8,10 +8,7 @@ use std::{
 
 use ::metrics::counter;
 use tickwire_market::{BarImport, ImportCounts, ImportLevel, Moment, bars::BarsQuery};
-use tickwire_pubsub::{
-    NodeId,
-    requests::{CallError, NodeAnswer},
-};
+use tickwire_pubsub::{NodeId, requests::NodeAnswer};
 use tickwire_runtime::metrics;
 use tickwire_store::Entry;
 use tickwire_topics::quotes::{Imported, SeriesName};
@@ -57,21 +54,14 @@ impl BarArchive {
         let Some(owner) = self.quotes.market.owner_elsewhere(&name.symbol) else {
             return Arc::clone(self).apply_here(name, import).await;
         };
-        let periods = if import.kept.is_empty() {
-            vec![import]
-        } else {
-            let request = ReplacePeriods(ImportRequest::Apply(name.clone(), import.clone()));
-            match self.peers.ask(&owner, &request, OWNER_DEADLINE).await {
-                Err(CallError::NotUnderstood) => import.periods(),
-                answer => return Ok(answer.map_err(|error| ImportError::of_call(&owner, error))??.counts),
-            }
+
+        let keeps_periods = !import.kept.is_empty();
+        let request = ImportRequest::Apply(name, import);
+        let answer = match keeps_periods {
+            true => self.peers.ask(&owner, &ReplacePeriods(request), OWNER_DEADLINE).await,
+            false => self.peers.ask(&owner, &request, OWNER_DEADLINE).await,
         };
-        let mut counts = ImportCounts::default();
-        for period in periods {
-            let answer = self.peers.ask(&owner, &ImportRequest::Apply(name.clone(), period), OWNER_DEADLINE).await;
-            counts += answer.map_err(|error| ImportError::of_call(&owner, error))??.counts;
-        }
-        Ok(counts)
+        Ok(answer.map_err(|error| ImportError::of_call(&owner, error))??.counts)
     }
 
     /// The import goes on if its client leaves, so that no saved rows stay unknown to the nodes.

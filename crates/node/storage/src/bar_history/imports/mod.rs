@@ -18,10 +18,7 @@ use std::{
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
-use tickwire_pubsub::{
-    NodeId, View,
-    requests::{CallError, Handlers},
-};
+use tickwire_pubsub::{NodeId, View, requests::Handlers};
 use tickwire_runtime::lifecycle::Tasks;
 use tickwire_store::Entry;
 use tickwire_topics::quotes::{Imported, Quotes, SeriesName};
@@ -94,7 +91,6 @@ impl Imports {
         loop {
             let rows = match self.quotes.peers.ask(peer, &ImportRequest::List { after }, LIST_DEADLINE).await {
                 Ok(Ok(answer)) => answer.rows,
-                Err(CallError::NotUnderstood) => Vec::new(),
                 Ok(Err(_)) | Err(_) => return,
             };
             self.note(&rows);

@@ -197,7 +197,6 @@ impl BarArchive {
                 Ok(Ok(answer)) => {
                     copies.extend(answer.rows.into_iter().map(|row| RowCopy { node: node.name.to_string(), row }))
                 }
-                Err(CallError::NotUnderstood) => {}
                 Ok(Err(_)) | Err(_) => silent.extend([node.name.to_string()]),
             }
         }

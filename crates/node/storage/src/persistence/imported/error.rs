@@ -31,13 +31,7 @@ impl ImportError {
     }
 
     pub(crate) fn of_call(node: &NodeId, error: CallError) -> Self {
-        let node = &node.name;
-        match error {
-            CallError::NotUnderstood => {
-                Self::Refused(format!("the version of {node} cannot show imported bars; upgrade all nodes first"))
-            }
-            CallError::Request(_) => Self::Unavailable(format!("{node} does not answer: {error}")),
-        }
+        Self::Unavailable(format!("{} does not answer: {error}", node.name))
     }
 }
 
