@@ -132,24 +132,22 @@ pub(super) async fn run<S: QuoteSink>(
         });
         endpoints.push((Endpoint { url, ..Endpoint::default() }, reader));
     }
-    let live = sink.live_options();
     let turns = Turns::default();
-    let connections =
-        Connections::new(policy(config, live.clone(), endpoints.len()), &turns, sink, reporter, &|_| true);
+    let connections = Connections::new(policy(config, endpoints.len()), &turns, sink, reporter, &|_| true);
     let streams = connections.run(endpoints, rng, cancel);
     let Some(options) = sink.books() else { return Ok(streams.await?) };
     let refused = |problem| BinanceError::Url { url: origin(&config.url), problem: format!("books {problem}") };
     let api = DepthApi(config.snapshot_url(options).map_err(refused)?);
-    Ok(SnapshotClient::new(&api, &live, options.snapshots_per_minute, reporter).serve(queue, streams).await?)
+    Ok(SnapshotClient::new(&api, &config.options, options.snapshots_per_minute, reporter).serve(queue, streams).await?)
 }
 
-fn policy(config: &BinanceConfig, options: LiveOptions, connections: usize) -> Policy {
+fn policy(config: &BinanceConfig, connections: usize) -> Policy {
     Policy {
         connect_timeout: config.connect_timeout,
         message_bytes_max: MESSAGE_MAX,
         silence: config.silence,
         mute_after: config.silence * QUIET_MAX,
-        options,
+        options: config.options.clone(),
         has_deltas: true,
         renew_after: config.renew_after,
         overlaps: true,

@@ -110,10 +110,10 @@ impl<'a, S: QuoteSink> Delivery<'a, S> {
         let mut pause = RETRY_FIRST;
         let mut delivered = Delivered::default();
         while !quotes.is_empty() {
-            let (offered, refusals) = self.sink.offer_with_books(quotes).await?;
-            refusals.iter().for_each(|(symbol, refusal)| refused(symbol, *refusal));
+            let offered = self.sink.offer(quotes).await?;
+            offered.refusals.iter().for_each(|(symbol, refusal)| refused(symbol, *refusal));
             // It is no fault that the same feed on another node has a book.
-            let taken = refusals.iter().filter(|(_, refusal)| *refusal == Refusal::Taken).count();
+            let taken = offered.refusals.iter().filter(|(_, refusal)| *refusal == Refusal::Taken).count();
             delivered.accepted += offered.accepted;
             delivered.rejected += offered.rejected;
             self.quotes.increment(offered.accepted);

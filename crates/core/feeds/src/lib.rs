@@ -124,18 +124,6 @@ pub trait QuoteSink: Send + Sync + 'static {
         async {}
     }
 
-    /// Like [`offer`](Self::offer), and names the books of the rejected book records.
-    fn offer_with_books(
-        &self,
-        quotes: Vec<Quote>,
-    ) -> impl Future<Output = Result<(Offered, Vec<(Symbol, Refusal)>), SinkError>> + Send {
-        async {
-            self.offer(quotes).await.map(|mut offered| {
-                (Offered { refusals: Vec::new(), rest: std::mem::take(&mut offered.rest), ..offered }, offered.refusals)
-            })
-        }
-    }
-
     /// Takes notices about the status of tickers, in order with the offers. A lost one only makes a status change later.
     fn notify(&self, _notices: Vec<Quote>) -> impl Future<Output = ()> + Send {
         async {}
@@ -154,11 +142,6 @@ pub trait QuoteSink: Send + Sync + 'static {
     /// The symbols whose prices can be zero or negative.
     fn signed_symbols(&self) -> SignedSymbols {
         SignedSymbols::default()
-    }
-
-    /// The further settings of a feed from Binance.
-    fn live_options(&self) -> LiveOptions {
-        LiveOptions::default()
     }
 
     /// The memory for the feed's copies of books.
