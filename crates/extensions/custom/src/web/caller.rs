@@ -8,7 +8,7 @@ use tickwire_auth::{Identity, Principal};
 /// The sender of a request, as an argument of a handler. A request without valid credentials gets 401, unless the
 /// handler of an open route takes an `Option<Caller>`.
 #[derive(Clone)]
-pub struct Caller(pub Arc<Principal>);
+pub struct Caller(pub(crate) Arc<Principal>);
 
 impl Caller {
     /// The user of its [`Login`](super::Login), or the claim `sub` of its token. `None` for an API key.
