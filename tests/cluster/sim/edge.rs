@@ -107,6 +107,7 @@ fn snapshot(stamp: Stamp) -> JoinSnapshot {
         missed: Vec::new(),
         status: Status { state: State::Ok, since_us: 0 },
         age: Some(Duration::ZERO),
+        halt: None,
     }
 }
 
@@ -164,7 +165,7 @@ impl World {
             newest: Default::default(),
             nodes: Default::default(),
             links: BTreeMap::new(),
-            uplinks: Uplinks::new(3, start.instant),
+            uplinks: Uplinks::new(3, HEARTBEAT_INTERVAL, start.instant),
             mirror: Mirror::new(MarketConfig::default()),
             clients: Default::default(),
         };
@@ -193,7 +194,7 @@ impl World {
         let update = Arc::new(Broadcast::latest(topic, "update".into(), payload, Role::Update, stamp, now));
         self.nodes.iter_mut().filter(|node| !node.is_split).for_each(|node| node.newest = self.newest);
         for link in self.links.values_mut().filter(|link| !self.nodes[link.node].is_split) {
-            link.sender.outbox.receive(&update);
+            link.sender.queue.receive(&update);
         }
     }
 
@@ -210,15 +211,15 @@ impl World {
                 link.next_heartbeat = self.time + HEARTBEAT_INTERVAL;
                 let (name, is_draining) = (link.node.to_string(), node.is_draining);
                 let heartbeat = CoreHeartbeat { node: name, nodes: 3, is_draining, ..CoreHeartbeat::default() };
-                link.send(link.sender.mark(now), ToSite::Heartbeat(heartbeat), arrival, Duration::ZERO);
+                link.send(Some(link.sender.mark(now)), ToSite::Heartbeat(heartbeat), arrival, Duration::ZERO);
             }
             let interest = link.to_core.pop_front_if(|(at, _)| *at <= self.time && !self.is_cut);
             for (id, topic) in interest.into_iter().flat_map(|(_, topics)| topics) {
                 let symbol = self.topics.iter().position(|known| *known == topic).unwrap();
-                link.sender.outbox.follow(id, &topic, true);
+                link.sender.queue.follow(id, &topic, true);
                 let mut snapshot = snapshot(node.newest[symbol]);
                 snapshot.quote.take_if(|_| self.is_core_empty);
-                link.sender.outbox.answer(id, &topic, &snapshot, now);
+                link.sender.queue.answer(id, &topic, &snapshot, now);
             }
             while let Some((_, total)) = link.confirmations.pop_front_if(|(at, _)| *at <= self.time && !self.is_cut) {
                 link.sender.confirm(total, now);
@@ -283,7 +284,6 @@ impl World {
                         reader: FrameCodec::default(),
                         has_ended: false,
                     };
-                    link.sender.expect_confirmations();
                     link.lag.note_round_trip(2 * self.delay);
                     self.links.insert(number, link);
                 }
@@ -291,7 +291,7 @@ impl World {
                     self.links.get_mut(&number).unwrap().to_core.push_back((arrival, self.mirror.linked()));
                 }
                 Action::Close(number) => drop(self.links.remove(&number)),
-                Action::Cut => self.mirror.cut(self.now(), out),
+                Action::Outage => self.mirror.begin_outage(self.now(), out),
             }
         }
     }
@@ -495,9 +495,9 @@ fn any_seed_explains_each_gap_at_an_edge_node() {
 #[test]
 fn simulator_finds_each_mutation_of_edge_nodes() {
     let found: [(_, Scenario, _); 16] = [
-        (EdgeMutation::CutUnmarked, random_faults, "live during a cut"),
+        (EdgeMutation::OutageUnmarked, random_faults, "live during a cut"),
         (EdgeMutation::GapUnexplained, random_faults, "n does not explain"),
-        (EdgeMutation::MergedUncounted, random_faults, "n does not explain"),
+        (EdgeMutation::ConflatedUncounted, random_faults, "n does not explain"),
         (EdgeMutation::InterestForgotten, random_faults, "lacks the newest"),
         (EdgeMutation::OlderValueLive, random_faults, "is behind is live"),
         (EdgeMutation::AheadAnswered, random_faults, "is ahead goes back"),
@@ -505,16 +505,14 @@ fn simulator_finds_each_mutation_of_edge_nodes() {
         (EdgeMutation::StandbyUnused, random_faults, "although there was a second uplink"),
         (EdgeMutation::RepeatsPublished, site_queue::changing_links, "out of order"),
         (EdgeMutation::ClaimIgnored, site_queue::changing_links, "out of order"),
-        (EdgeMutation::LineFlooded, narrow_line, "no recent value"),
-        (EdgeMutation::WaitingUnmerged, narrow_line, "no recent value"),
-        (EdgeMutation::LineDelayIgnored, narrow_line, "wrong age"),
+        (EdgeMutation::LinkFlooded, narrow_line, "no recent value"),
+        (EdgeMutation::WaitingNotConflated, narrow_line, "no recent value"),
+        (EdgeMutation::LinkDelayIgnored, narrow_line, "wrong age"),
         (EdgeMutation::LateValueLive, crawling_line, "old value is live"),
         (EdgeMutation::EmptyCoreBelieved, random_faults, "last value is gone"),
         (EdgeMutation::RunIgnored, site_queue::restored_folders, "is lost"),
     ];
-    let without_effect =
-        [EdgeMutation::DisconnectRepeated, EdgeMutation::SecondDisconnectMissed, EdgeMutation::DisconnectByClock];
-    assert_eq!([&found.map(|(mutation, ..)| mutation)[..], &without_effect].concat(), EdgeMutation::ALL);
+    assert_eq!(found.map(|(mutation, ..)| mutation), EdgeMutation::ALL);
     for (mutation, scenario, reason) in found {
         let _active = mutate(mutation);
         let is_found = (0..100).filter_map(|seed| scenario(seed).err()).any(|failure| failure.contains(reason));

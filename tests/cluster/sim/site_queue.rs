@@ -41,7 +41,7 @@ impl Link {
                 core.published.push(position);
                 return None;
             }
-            core.receipt = core.receipt.finished(self.number, batch.end);
+            core.receipt = core.receipt.finished(self.number, batch.end, 0);
         } else {
             let Some((read, since)) = self.read.filter(|(read, _)| *read == core.receipt) else {
                 // A write on the condition of an older receipt fails.

@@ -1,4 +1,4 @@
-//! The requests on one link that wait for their answers.
+//! Matches the responses on one link to the requests that wait for them.
 
 use std::{sync::Arc, time::Duration};
 

@@ -1,4 +1,4 @@
-//! Starts the links between sites and the core cluster, and shows them to operators.
+//! Plugs the extension into a node: starts the links to the core cluster, and shows all links to operators.
 
 use std::{collections::HashSet, sync::Arc};
 
@@ -19,13 +19,13 @@ use tickwire_pubsub::requests::Handlers;
 use tickwire_runtime::lifecycle::Check;
 use tokio::task::spawn_blocking;
 
-use super::{EdgeNode, EdgeParts, SiteLinks, grpc};
+use super::{EdgeLinks, EdgeNode, EdgeParts, grpc, metrics};
 
 const SITES: View = View {
     name: "sites",
     sort_columns: &["site", "state", "round_trip_ms", "topics", "updates_per_second", "sockets", "queued", "node"],
     columns: &[
-        column("site", "EdgeNode", Unit::Text),
+        column("site", "Site", Unit::Text),
         column("edge", "Edge node", Unit::Text),
         column("node", "Core node", Unit::Text),
         column("state", "State", Unit::Text),
@@ -46,34 +46,38 @@ const SITES: View = View {
 struct Edge {
     parts: EdgeParts,
     /// `None` without `[edge]`.
-    site: Option<Arc<EdgeNode>>,
-    links: Arc<SiteLinks>,
+    edge: Option<Arc<EdgeNode>>,
+    links: Arc<EdgeLinks>,
 }
 
-pub fn register(site: Option<Arc<EdgeNode>>, parts: EdgeParts, registry: &mut Registry) {
-    if let Some(site) = &site {
-        let following = Arc::clone(site);
+/// Adds the gRPC method for the links of edge nodes, the view `sites` and the metrics. At an edge node, it also connects
+/// the shared states and the MQTT broker to the core cluster.
+pub fn register(edge: Option<Arc<EdgeNode>>, parts: EdgeParts, registry: &mut Registry) {
+    metrics::describe();
+
+    if let Some(edge) = &edge {
+        let following = Arc::clone(edge);
         parts.states.mirror_core(move |topic| following.follow(topic));
-        site.restore(&parts.states);
-        parts.devices.broker.set_core_queue(site.outgoing());
+        edge.restore(&parts.states);
+        parts.devices.broker.set_core_queue(edge.outgoing());
     }
-    let links = SiteLinks::new(parts.clone());
+    let links = EdgeLinks::new(parts.clone());
     registry.grpc.push(grpc::routes(&links));
-    registry.extensions.push(Arc::new(Edge { parts, site, links }));
+    registry.extensions.push(Arc::new(Edge { parts, edge, links }));
 }
 
 impl Extension for Edge {
     fn enter<'a>(&'a self, phase: Phase<'a>, node: &'a Arc<Node>) -> BoxFuture<'a, ()> {
         Box::pin(async move {
-            let Some(site) = self.site.clone() else { return };
+            let Some(edge) = self.edge.clone() else { return };
             match phase {
                 Phase::Loaded => {
                     let states = Arc::clone(&self.parts.states);
-                    node.supervise("edge files", &site, move |site, cancel| site.save(Arc::clone(&states), cancel));
+                    node.supervise("edge files", &edge, move |edge, cancel| edge.save(Arc::clone(&states), cancel));
                     let parts = self.parts.clone();
-                    node.supervise("uplinks", &site, move |site, cancel| site.run(parts.clone(), cancel));
+                    node.supervise("uplinks", &edge, move |edge, cancel| edge.run(parts.clone(), cancel));
                 }
-                Phase::Ended => drop(spawn_blocking(move || site.close()).await),
+                Phase::Ended => drop(spawn_blocking(move || edge.close()).await),
                 _ => {}
             }
         })
@@ -86,11 +90,11 @@ impl Extension for Edge {
 
 impl Observable for Edge {
     fn checks(&self) -> Vec<Check> {
-        self.site.iter().flat_map(|site| site.checks()).collect()
+        self.edge.iter().flat_map(|edge| edge.checks()).collect()
     }
 
     fn metrics(&self, out: &mut String) {
-        self.site.iter().for_each(|site| site.sample());
+        self.edge.iter().for_each(|edge| edge.sample());
         self.links.write_prometheus(out);
     }
 
@@ -107,20 +111,20 @@ impl Observable for Edge {
                 .rows(WINDOW)
                 .await
                 .into_iter()
-                .chain(self.site.as_ref().map(|site| site.row()))
+                .chain(self.edge.as_ref().map(|edge| edge.row()))
                 .map(row)
                 .collect()
         })
     }
 
-    /// Adds the keys of sites that have no link.
+    /// Adds a row for each edge location that has no link.
     fn complete(&self, view: &str, rows: &mut Vec<Row>) {
         if view != SITES.name {
             return;
         }
         let linked: HashSet<_> = rows.iter().filter_map(|row| row.get("site")?.as_str().map(str::to_owned)).collect();
         let settings = self.parts.node.settings.load();
-        let absent = settings.extra.site_keys.keys().filter(|site| !linked.contains(*site));
-        rows.extend(absent.map(|site| row(json!({"site": site, "state": "absent"}))));
+        let absent = settings.config.site_keys.keys().filter(|name| !linked.contains(*name));
+        rows.extend(absent.map(|name| row(json!({"site": name, "state": "absent"}))));
     }
 }

@@ -1,4 +1,4 @@
-//! The requests about the devices at sites, and the runs and times of queued messages, in protobuf.
+//! The requests about the devices at edge locations, in protobuf.
 
 use std::time::Duration;
 
@@ -15,19 +15,19 @@ use tickwire_pubsub::{
     requests::{Request, write_message},
 };
 
-/// To a node with links of sites, and from there to an edge node.
+/// Goes to a core node that has links to edge nodes, and from there to an edge node.
 #[derive(Debug, Clone)]
-pub enum SiteRequest {
-    /// Has the node the link of a site that may have this device?
+pub enum EdgeDeviceRequest {
+    /// Asks whether the core node has a link to an edge location that may have this device.
     Find(String),
     Command {
         device: String,
         payload: Bytes,
         wants_reply: bool,
         deadline: Duration,
-        /// To an edge node: by the clock in its heartbeats.
+        /// For an edge node: when the command expires, by the clock in its heartbeats.
         expires_at: Option<Duration>,
-        /// To a node of the core: its latest end, in microseconds since the Unix epoch.
+        /// For a core node: when the sender stops waiting, in microseconds since the Unix epoch.
         awaited_until_us: Option<i64>,
     },
     List,
@@ -35,8 +35,8 @@ pub enum SiteRequest {
 
 /// Each request fills one field.
 #[derive(Debug, Default)]
-pub struct SiteAnswer {
-    /// The age of the newest such link.
+pub struct EdgeDeviceAnswer {
+    /// How long the newest link to such a location has been active.
     pub(super) linked_for: Option<Duration>,
     pub(super) outcome: Option<CommandOutcome>,
     pub(super) devices: Vec<String>,
@@ -57,8 +57,8 @@ fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
-impl Request for SiteRequest {
-    type Answer = SiteAnswer;
+impl Request for EdgeDeviceRequest {
+    type Answer = EdgeDeviceAnswer;
     const NUMBER: u32 = 23;
     const ANSWER_NUMBER: u32 = 22;
 
@@ -102,36 +102,21 @@ impl Request for SiteRequest {
         })
     }
 
-    fn encode_answer(answer: &SiteAnswer, body: &mut BytesMut) {
+    fn encode_answer(answer: &EdgeDeviceAnswer, body: &mut BytesMut) {
         let name = |outcome| OUTCOMES.into_iter().find(|(_, known)| known == outcome).map_or("", |(name, _)| name);
         let (outcome, reply) = match &answer.outcome {
             Some(CommandOutcome::Replied(reply)) => (REPLIED, reply.clone()),
             outcome => (outcome.as_ref().map_or("", name), Bytes::new()),
         };
-        let (linked_ms, devices) = (answer.linked_for.map(millis), answer.devices.clone());
+        let linked_ms = answer.linked_for.map(millis);
+        let devices = answer.devices.clone();
         write_message(&pb::ServerSiteAnswer { linked_ms, outcome: outcome.to_owned(), reply, devices }, body);
     }
 
-    fn decode_answer(body: Bytes) -> Option<SiteAnswer> {
+    fn decode_answer(body: Bytes) -> Option<EdgeDeviceAnswer> {
         let pb::ServerSiteAnswer { linked_ms, outcome, reply, devices } = pb::ServerSiteAnswer::decode(body).ok()?;
         let known = OUTCOMES.into_iter().find(|(name, _)| *name == outcome).map(|(_, known)| known);
         let outcome = if outcome == REPLIED { Some(CommandOutcome::Replied(reply)) } else { known };
-        Some(SiteAnswer { linked_for: linked_ms.map(Duration::from_millis), outcome, devices })
+        Some(EdgeDeviceAnswer { linked_for: linked_ms.map(Duration::from_millis), outcome, devices })
     }
-}
-
-/// Adds the run of the edge node and the time to an encoded message.
-pub(super) fn with_origin(mut message: Vec<u8>, run: u64, queued_us: i64) -> Vec<u8> {
-    message.extend(pb::SiteMessage { run, queued_us, ..pb::SiteMessage::default() }.encode_to_vec());
-    message
-}
-
-/// `None` for a message that version 0.4.0 has queued.
-pub(super) fn run_of(message: &Bytes) -> Option<u64> {
-    Some(pb::SiteMessage::decode(message.clone()).ok()?.run).filter(|run| *run != 0)
-}
-
-/// When a message was queued, by the clock of its site. `None` if version 0.4.0 has done it.
-pub(super) fn queued_us_of(message: &Bytes) -> Option<i64> {
-    Some(pb::SiteMessage::decode(message.clone()).ok()?.queued_us).filter(|at| *at != 0)
 }

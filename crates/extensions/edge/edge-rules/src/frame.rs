@@ -1,4 +1,4 @@
-//! The messages of followed topics on the line. `proto/tickwire/mesh/v1/README.md` describes the bytes.
+//! Encodes the messages of followed topics for the link. `proto/tickwire/mesh/v1/README.md` describes the bytes.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use tickwire_pubsub::{Epoch, Payload, Role, Stamp};
 
 use crate::patch;
 
-/// The kinds of whole frames. An edge node skips later ones.
+/// The kinds of frames that carry a whole payload. An edge node skips kinds that it does not know.
 const UPDATE: u64 = 0;
 const SNAPSHOT: u64 = 1;
 const STATUS: u64 = 2;
@@ -22,13 +22,13 @@ pub struct Frame {
     pub id: u64,
     /// Whether it is an update, a snapshot or a status.
     pub role: Role,
-    /// Its position.
+    /// Its stream position.
     pub stamp: Stamp,
     /// The number of updates that it stands for.
     pub covers: u32,
-    /// The time since the core has accepted it.
+    /// The time since the core cluster accepted it.
     pub age: Duration,
-    /// The payload, as clients of the core get it.
+    /// The payload, as clients of the core cluster get it.
     pub payload: Payload,
 }
 
@@ -98,7 +98,7 @@ impl FrameCodec {
         Ok(Some(Frame { id, role: Role::Update, stamp, covers, age, payload: Payload::Json(payload.into()) }))
     }
 
-    /// A topic has ended.
+    /// Forgets the last update of a topic that the edge node no longer follows.
     pub fn forget(&mut self, id: u64) {
         self.last_updates.remove(&id);
     }
@@ -150,11 +150,13 @@ mod tests {
             &[10, 2, 20, 4, 2, b'3', 0],
             &[10, 15, 2, 20, 3, 3, 0, b'0', 0],
         ];
-        let (mut writer, mut written) = (FrameCodec::default(), Vec::new());
+        let mut writer = FrameCodec::default();
+        let mut written = Vec::new();
         frames.iter().for_each(|frame| writer.write(frame, &mut written));
         assert_eq!(written, expected.concat());
         for is_followed in [true, false] {
-            let (mut reader, mut bytes) = (FrameCodec::default(), Bytes::from(written.clone()));
+            let mut reader = FrameCodec::default();
+            let mut bytes = Bytes::from(written.clone());
             for frame in &frames {
                 assert_eq!(reader.read(&mut bytes, |_| is_followed), Ok(is_followed.then(|| frame.clone())));
             }

@@ -1,21 +1,22 @@
-//! Measures at a site how far its values are behind those of the core. The two clocks need not agree.
+//! Measures at an edge node how far its values are behind those of the core cluster. The two clocks need not agree.
 
 use std::time::{Duration, Instant};
 
 use tickwire_faults::mutated;
 
-use crate::{EdgeMutation, notice::Mark, sender::MARK_INTERVAL};
+use crate::{EdgeMutation, Mark, sender::MARK_INTERVAL};
 
-/// Values that may be further behind are stale, until they are half as far behind.
+/// With more lag than this, all values are stale until the lag has fallen to half of it.
 const LAG_MAX: Duration = Duration::from_secs(8);
 
-/// A shorter `market.stale_after` lowers that limit, at most to this. A narrow link that keeps up can be half as far behind.
+/// A shorter `market.stale_after` lowers that limit, but not below this, because a slow link that keeps up can lag by
+/// half as much.
 const LAG_MAX_LOWEST: Duration = Duration::from_secs(5);
 
 /// Two clocks drift apart by less than one part in this many.
 const DRIFT: u32 = 5_000;
 
-/// The monotonic clock at the other end of a line, as a message would show it that has waited nowhere.
+/// Estimates the monotonic clock at the other end of a link, from the message that was delayed least.
 #[derive(Debug, Default)]
 pub struct PeerClock(Option<(Duration, Instant)>);
 
@@ -37,15 +38,16 @@ impl PeerClock {
 }
 
 /// The delay of one link.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Lag {
     clock: PeerClock,
-    /// With the time that it has waited on the line.
+    /// The last mark, and how long it was held up on the link.
     last: Option<(Mark, Duration)>,
     shortest_round_trip: Option<Duration>,
-    /// The time from the dial to the first mark.
+    /// The time from the connection attempt to the first mark.
     opening: Option<Duration>,
-    stale_after: Option<Duration>,
+    /// The lag from which values are stale.
+    limit: Duration,
     is_late: bool,
 }
 
@@ -53,10 +55,17 @@ impl Lag {
     /// For a node with this `market.stale_after`.
     #[must_use]
     pub fn new(stale_after: Duration) -> Self {
-        Self { stale_after: Some(stale_after), ..Self::default() }
+        Self {
+            clock: PeerClock::default(),
+            last: None,
+            shortest_round_trip: None,
+            opening: None,
+            limit: stale_after.clamp(LAG_MAX_LOWEST, LAG_MAX),
+            is_late: false,
+        }
     }
 
-    /// A mark has arrived this long after the dial. Only the first one counts.
+    /// Notes how long after the connection attempt a mark has arrived. Only the first call counts.
     pub fn note_opening(&mut self, took: Duration) {
         self.opening.get_or_insert(took);
     }
@@ -72,32 +81,28 @@ impl Lag {
         self.shortest_round_trip = Some(self.shortest_round_trip.map_or(measured, |known| known.min(measured)));
     }
 
-    /// A core of version 0.4.0 sends none.
-    #[must_use]
-    pub fn has_marks(&self) -> bool {
-        self.last.is_some()
-    }
-
     fn since(&self, mark: Mark, now: Instant) -> Duration {
         self.clock.read(now).unwrap_or_default().saturating_sub(mark.sent)
     }
 
-    /// How long frames that arrive now were on their way.
+    /// How long the frames that arrive now have been in transit.
     #[must_use]
     pub fn delay(&self, now: Instant) -> Duration {
-        let last = self.last.filter(|_| !mutated(EdgeMutation::LineDelayIgnored));
+        let last = self.last.filter(|_| !mutated(EdgeMutation::LinkDelayIgnored));
         let waited = last.map(|(mark, waited)| waited.max(self.since(mark, now).saturating_sub(MARK_INTERVAL)));
         waited.unwrap_or_default().saturating_add(self.shortest_round_trip.unwrap_or_default() / 2)
     }
 
-    /// Decides whether the values of this link are too far behind to count as live. The core sends a mark with each heartbeat.
+    /// Decides whether the values of this link are too far behind to count as live. The core cluster sends a mark with
+    /// each heartbeat.
     pub fn is_late(&mut self, heartbeat: Duration, now: Instant) -> bool {
         let Some((mark, waited)) = self.last.filter(|_| !mutated(EdgeMutation::LateValueLive)) else { return false };
         let lag = waited.max(self.since(mark, now).saturating_sub(heartbeat)).saturating_add(mark.behind);
-        let limit = self.stale_after.map_or(LAG_MAX, |limit| limit.clamp(LAG_MAX_LOWEST, LAG_MAX));
-        self.is_late = lag > if self.is_late { limit / 2 } else { limit };
-        // Marks do not show a delay that the link has had from its start.
-        self.is_late || self.shortest_round_trip.or(self.opening) > Some(limit)
+        let threshold = if self.is_late { self.limit / 2 } else { self.limit };
+        self.is_late = lag > threshold;
+
+        // Marks show only how the delay changes, so they miss a delay that the link has had from its start.
+        self.is_late || self.shortest_round_trip.or(self.opening) > Some(self.limit)
     }
 }
 

@@ -18,10 +18,10 @@ use crate::{EdgeMutation, Frame};
 /// How long a topic is followed after its last client has left.
 const UNUSED_MAX: Duration = Duration::from_secs(60);
 
-/// The same for a value that the core has lost. It could not be fetched again.
+/// The same for a value that the core cluster has lost, because the edge node could not fetch it again.
 const UNCONFIRMED_UNUSED_MAX: Duration = Duration::from_hours(24);
 
-/// The pause before the core is asked again for a topic that it has refused.
+/// The pause before the core cluster is asked again for a topic that it has refused.
 const REFUSED_PAUSE: Duration = Duration::from_secs(5);
 
 /// The usual memory of one kept update.
@@ -30,15 +30,15 @@ const UPDATE_BYTES: usize = 256;
 /// What an edge node knows about a ticker.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Lookup {
-    /// The answer to the join.
+    /// The response to the join.
     Found(JoinSnapshot),
-    /// The core must be asked: the node has no value yet, or the client may have seen a newer one.
+    /// The core cluster must be asked: the node has no value yet, or the client may have seen a newer one.
     Ask,
-    /// The core does not send this topic.
+    /// The core cluster does not send this topic.
     Refused,
 }
 
-/// The changes of the interest after a [sweep](Mirror::sweep), each with the number of its topic.
+/// What a [sweep](Mirror::sweep) has changed about the followed topics. Each comes with its number.
 #[derive(Debug, Default)]
 pub struct Swept {
     /// The topics that have ended.
@@ -68,10 +68,11 @@ struct Followed {
 }
 
 impl Mirror {
-    /// Keeps updates within the limits of the market's rings.
+    /// The replay buffers have the same limits as those of the market.
     #[must_use]
     pub fn new(config: MarketConfig) -> Self {
-        let (ids, topics) = (HashMap::new(), HashMap::new());
+        let ids = HashMap::new();
+        let topics = HashMap::new();
         Self { config, ids, topics, last_id: 0, is_linked: false, is_late: false, events: Events::default() }
     }
 
@@ -93,7 +94,8 @@ impl Mirror {
         self.topics.get(&id).map(|followed| &followed.topic)
     }
 
-    /// Notes that a topic is needed. Returns its number, and whether it is new. `None` if there are more topics than `market.symbols_max`.
+    /// Notes that a topic is needed. Returns its number, and whether it is new. `None` if there are more topics than
+    /// `market.symbols_max`.
     pub fn follow(&mut self, topic: &Topic, now: Instant) -> Option<(u64, bool)> {
         if let Some(&id) = self.ids.get(topic) {
             self.topics.get_mut(&id)?.used_at = now;
@@ -110,7 +112,7 @@ impl Mirror {
         Some((self.last_id, true))
     }
 
-    /// Another link carries the updates from now on. Returns all topics, for which it must be asked.
+    /// Notes that another link carries the updates from now on. Returns all topics, which must be requested again.
     pub fn linked(&mut self) -> Vec<(u64, Topic)> {
         self.is_linked = true;
         self.topics.values_mut().for_each(|followed| followed.ticker.await_snapshot());
@@ -120,15 +122,15 @@ impl Mirror {
         all
     }
 
-    /// No link is left. Appends the statuses for the clients.
-    pub fn cut(&mut self, now: Moment, out: &mut Vec<Arc<Broadcast>>) {
+    /// Notes that the last link is lost. Appends the `stale` statuses for the clients.
+    pub fn begin_outage(&mut self, now: Moment, out: &mut Vec<Arc<Broadcast>>) {
         self.is_linked = false;
-        for followed in self.topics.values_mut().filter(|_| !mutated(EdgeMutation::CutUnmarked)) {
+        for followed in self.topics.values_mut().filter(|_| !mutated(EdgeMutation::OutageUnmarked)) {
             followed.ticker.mark_stale(&followed.topic, &self.events, now, out);
         }
     }
 
-    /// The core does not send a topic.
+    /// Notes that the core cluster refuses a topic.
     pub fn refuse(&mut self, id: u64, now: Moment, out: &mut Vec<Arc<Broadcast>>) {
         if let Some(followed) = self.topics.get_mut(&id) {
             followed.refused_at = Some(now.instant);
@@ -136,13 +138,14 @@ impl Mirror {
         }
     }
 
-    /// The core sends a topic that it may have refused before.
+    /// Notes that the core cluster sends a topic, even if it has refused it before. Returns whether the topic is
+    /// followed.
     pub fn accept(&mut self, topic: &Topic) -> bool {
         let followed = self.ids.get(topic).and_then(|id| self.topics.get_mut(id));
         followed.map(|followed| followed.refused_at = None).is_some()
     }
 
-    /// Takes a frame that was `delay` on its way, and appends the messages for the clients.
+    /// Takes a frame that was in transit for `delay`, and appends the messages for the clients.
     pub fn receive(&mut self, frame: Frame, delay: Duration, now: Moment, out: &mut Vec<Arc<Broadcast>>) {
         let ring = self.config.ring.min(self.config.ring_bytes / UPDATE_BYTES / self.topics.len().max(1));
         let Some(followed) = self.topics.get_mut(&frame.id) else { return };
@@ -155,24 +158,24 @@ impl Mirror {
         followed.ticker.keep(ring);
     }
 
-    /// The answer to a join. Clients get later messages as usual.
+    /// The response to a join. Clients get later messages as usual.
     #[must_use]
-    pub fn look_up(&self, topic: &Topic, since: Option<&Since>, is_merged: bool, now: Moment) -> Lookup {
+    pub fn look_up(&self, topic: &Topic, since: Option<&Since>, conflates: bool, now: Moment) -> Lookup {
         let Some(followed) = self.ids.get(topic).and_then(|id| self.topics.get(id)) else { return Lookup::Ask };
         if followed.refused_at.is_some() {
             return Lookup::Refused;
         }
         let is_ahead = since.is_some_and(|since| followed.ticker.may_be_behind(since));
-        let snapshot = followed.ticker.snapshot(since, is_merged, self.config.resume_max, now);
+        let snapshot = followed.ticker.snapshot(since, conflates, self.config.resume_max, now);
         snapshot.filter(|_| !is_ahead || mutated(EdgeMutation::AheadAnswered)).map_or(Lookup::Ask, Lookup::Found)
     }
 
-    /// The answer to a join after the core was asked, or if it cannot be asked.
-    pub fn last_known(&mut self, topic: &Topic, since: Option<&Since>, is_merged: bool, now: Moment) -> JoinSnapshot {
+    /// The response to a join after the core cluster was asked, or if it cannot be asked.
+    pub fn last_known(&mut self, topic: &Topic, since: Option<&Since>, conflates: bool, now: Moment) -> JoinSnapshot {
         let Some(followed) = self.ids.get(topic).and_then(|id| self.topics.get_mut(id)) else {
             return Ticker::default().without_value(now);
         };
-        let snapshot = followed.ticker.snapshot(since, is_merged, self.config.resume_max, now);
+        let snapshot = followed.ticker.snapshot(since, conflates, self.config.resume_max, now);
         snapshot.unwrap_or_else(|| followed.ticker.without_value(now))
     }
 
@@ -189,7 +192,8 @@ impl Mirror {
         found.into_iter().take(limit).filter_map(latest).collect()
     }
 
-    /// Removes old updates and unused topics. Call it every second. During a cut, values stay: they could not be fetched again.
+    /// Removes old updates and unused topics. Call it every second. During an outage, values stay, because they could
+    /// not be fetched again.
     pub fn sweep(&mut self, is_used: impl Fn(&Topic) -> bool, now: Instant) -> Swept {
         let mut swept = Swept::default();
         for (id, followed) in &mut self.topics {
@@ -202,7 +206,7 @@ impl Mirror {
                 }
                 continue;
             }
-            // Clients can invent names, which must not take the places of real symbols.
+            // Clients can invent names, which must not use up the limit on topics.
             let is_empty = followed.refused_at.is_some()
                 || (Symbol::from_ticker_topic(&followed.topic).is_some() && !followed.ticker.has_value());
             let unused_for = now.saturating_duration_since(followed.used_at);
@@ -218,7 +222,7 @@ impl Mirror {
         swept
     }
 
-    /// All values are stale while the line is too far behind. Appends the statuses for the clients.
+    /// All values are stale while the link is too far behind. Appends the statuses for the clients.
     pub fn set_late(&mut self, is_late: bool, now: Moment, out: &mut Vec<Arc<Broadcast>>) {
         if std::mem::replace(&mut self.is_late, is_late) != is_late {
             for Followed { topic, ticker, .. } in self.topics.values_mut() {

@@ -1,17 +1,16 @@
-//! Deliberate bugs in the rules between a site and the core.
+//! Deliberate bugs in the rules between an edge node and the core cluster.
 
 tickwire_faults::mutations! {
-    /// A deliberate bug in the rules between a site and the core. The simulator must find each of them.
-    #[non_exhaustive]
+    /// A deliberate bug in the rules between an edge node and the core cluster. The simulator must find each of them.
     EdgeMutation:
 
-    /// Values stay live when the line is cut.
-    CutUnmarked,
-    /// The update after a cut stands only for itself.
+    /// Values stay live during an outage.
+    OutageUnmarked,
+    /// The first update after an outage does not count the updates that clients have missed.
     GapUnexplained,
-    /// The core does not count the updates that it merges.
-    MergedUncounted,
-    /// A new link begins without the topics that the site has followed before.
+    /// The core cluster does not count the updates that it conflates.
+    ConflatedUncounted,
+    /// A new link begins without the topics that the edge node has followed before.
     InterestForgotten,
     /// The value of a node that is behind counts as live.
     OlderValueLive,
@@ -19,28 +18,22 @@ tickwire_faults::mutations! {
     AheadAnswered,
     /// A link that has fallen silent is kept.
     SilenceIgnored,
-    /// The second uplink does not take over.
+    /// The standby link does not take over.
     StandbyUnused,
-    /// The core publishes repeated messages again.
+    /// The core cluster publishes repeated messages again.
     RepeatsPublished,
-    /// Two links of a site publish the same batch at the same time.
+    /// Two links of an edge node publish the same batch at the same time.
     ClaimIgnored,
-    /// The core sends frames however many the site has not confirmed.
-    LineFlooded,
-    /// Updates that have waited for a narrow line are sent one by one.
-    WaitingUnmerged,
-    /// The age of a value lacks the time that it has waited on the line.
-    LineDelayIgnored,
-    /// Values stay live on a line that is far behind.
+    /// The core cluster sends frames without waiting for confirmations.
+    LinkFlooded,
+    /// Updates that have waited for a slow link are not conflated.
+    WaitingNotConflated,
+    /// The age of a value lacks the time that it has waited on the link.
+    LinkDelayIgnored,
+    /// Values stay live on a link that is far behind.
     LateValueLive,
-    /// A core that has started without its values removes those of the site.
+    /// A core cluster that has started without its values removes those of the edge node.
     EmptyCoreBelieved,
-    /// The messages of a restored folder get the identities of earlier ones.
+    /// The messages in a restored data directory get the ids of earlier ones.
     RunIgnored,
-    /// Has no effect. It remains for programs that name it.
-    DisconnectRepeated,
-    /// Has no effect. It remains for programs that name it.
-    SecondDisconnectMissed,
-    /// Has no effect. It remains for programs that name it.
-    DisconnectByClock,
 }

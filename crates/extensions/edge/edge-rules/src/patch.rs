@@ -1,7 +1,8 @@
 //! Writes a payload as the difference from the one before. Most updates of a symbol change only a few digits.
 //!
-//! A patch is a list of edits, and then a 0. An edit has the number of unchanged bytes before it plus one, twice the number of new bytes, and the new
-//! bytes. If it replaces another number of bytes, the second number is odd and that number follows it. All numbers are varints.
+//! A patch is a list of edits, and then a 0. An edit has the number of unchanged bytes before it plus one, twice the
+//! number of new bytes, and the new bytes. If it replaces another number of bytes, the second number is odd and that
+//! number follows it. All numbers are varints.
 
 use bytes::{Buf as _, Bytes};
 use prost::encoding::{decode_varint, encode_varint};
@@ -19,9 +20,11 @@ pub(crate) fn write(mut before: &[u8], mut after: &[u8], out: &mut Vec<u8>) {
             continue;
         }
         let prefix = old.iter().zip(new).take_while(|(old, new)| old == new).count();
-        let (old, new) = (&old[prefix..], &new[prefix..]);
+        let old = &old[prefix..];
+        let new = &new[prefix..];
         let suffix = old.iter().rev().zip(new.iter().rev()).take_while(|(old, new)| old == new).count();
-        let (removed, added) = (old.len() - suffix, new.len() - suffix);
+        let removed = old.len() - suffix;
+        let added = new.len() - suffix;
         encode_varint((kept + prefix + 1) as u64, out);
         encode_varint(2 * added as u64 + u64::from(removed != added), out);
         if removed != added {

@@ -1,7 +1,8 @@
-//! How far the core has published the queue of a site.
+//! How far the core cluster has published the queue of an edge node.
 //!
-//! All nodes share the receipt, and change it only on the condition that nobody else has. A link claims it, publishes a batch, and moves it on. So a
-//! batch that the site sends again on another link is dropped, also while the first link still publishes it.
+//! All core nodes share the receipt, and change it only by compare-and-swap. A link claims it, publishes a batch, and
+//! advances it. So a batch that the edge node sends again over another link is dropped, even while the first link is
+//! still publishing it.
 
 use std::{ops::Range, time::Duration};
 
@@ -20,15 +21,16 @@ pub struct Receipt {
     pub next: u64,
     /// The link that publishes a batch at the moment.
     claimed_by: Option<u32>,
-    /// The time of the last published message, in microseconds since the Unix epoch.
+    /// The time of the last published message, in microseconds since the Unix epoch. The next message must get a later
+    /// time, even if the next link measures the clock of the edge node differently.
     #[serde(default)]
-    sent_us: i64,
+    pub sent_us: i64,
 }
 
 /// What a link does with a batch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Step {
-    /// All its messages are repeats.
+    /// All its messages are duplicates.
     Confirm,
     /// Another link publishes. Read the receipt again in a moment.
     Wait,
@@ -37,7 +39,8 @@ pub enum Step {
 }
 
 impl Receipt {
-    /// The next step for a batch with these positions. `unchanged_for` is the time for which the link has seen this receipt.
+    /// The next step for a batch with these positions. `unchanged_for` is the time for which the link has seen this
+    /// receipt.
     #[must_use]
     pub fn step(self, link: u32, batch: Range<u64>, unchanged_for: Duration) -> Step {
         let first = if mutated(EdgeMutation::RepeatsPublished) { batch.start } else { self.next.max(batch.start) };
@@ -51,28 +54,20 @@ impl Receipt {
         Step::Claim(Self { claimed_by: Some(link), ..self }, first..batch.end)
     }
 
-    /// The receipt after a link has published the messages before `end`.
+    /// The receipt after a link has published the messages before `end`, the last one with the time `sent_us`.
     #[must_use]
-    pub fn finished(self, link: u32, end: u64) -> Self {
-        Self { next: self.next.max(end), claimed_by: self.claimed_by.filter(|other| *other != link), ..self }
-    }
-
-    /// The time of the last message of a queue. The next one must be later, also if the next link measures the site's
-    /// clock differently.
-    #[must_use]
-    pub fn last_sent_us(self) -> i64 {
-        self.sent_us
-    }
-
-    /// The receipt after a message with this time.
-    #[must_use]
-    pub fn with_last_sent(self, sent_us: i64) -> Self {
-        Self { sent_us: self.sent_us.max(sent_us), ..self }
+    pub fn finished(self, link: u32, end: u64, sent_us: i64) -> Self {
+        Self {
+            next: self.next.max(end),
+            claimed_by: self.claimed_by.filter(|other| *other != link),
+            sent_us: self.sent_us.max(sent_us),
+        }
     }
 }
 
-/// The queue whose receipt counts for a message. A restored folder uses positions again, so each run of the edge node has its own.
+/// The id under which the core cluster tracks a queued message. A restored data directory uses positions again, so each
+/// run of the edge node has its own id. Messages that 0.4.0 has queued name no run, and use the id of the directory.
 #[must_use]
-pub fn queue_of(run: Option<u64>, folder: u64) -> u64 {
-    run.filter(|_| !mutated(EdgeMutation::RunIgnored)).unwrap_or(folder)
+pub fn queue_of(run: Option<u64>, directory: u64) -> u64 {
+    run.filter(|_| !mutated(EdgeMutation::RunIgnored)).unwrap_or(directory)
 }

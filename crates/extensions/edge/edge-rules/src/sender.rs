@@ -1,4 +1,5 @@
-//! Gives a line only as many frames as it carries in about a second. The others wait in the outbox, where newer updates can replace them.
+//! Flow control for one link. It gets only as many frames as it carries in about a second. The others wait in the send
+//! queue, where newer updates can replace them.
 
 use std::{
     collections::VecDeque,
@@ -8,29 +9,29 @@ use std::{
 use bytes::Bytes;
 use tickwire_faults::mutated;
 
-use crate::{EdgeMutation, FrameCodec, Outbox, Overflow, notice::Mark};
+use crate::{EdgeMutation, FrameCodec, Mark, Overflow, SendQueue};
 
-/// Frames leave less than this time after a mark.
+/// Frames are preceded by a new mark if the last one is this old.
 pub(crate) const MARK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The site confirms the frames whenever it has so many new bytes.
+/// The edge node sends a confirmation whenever it has received this many further bytes of frames.
 const CONFIRM_BYTES: u64 = 2 << 10;
 
-/// The unconfirmed bytes of a link: at least, at its start, and at most.
+/// How many bytes may be unconfirmed on a link: at least, at its start, and at most.
 const WINDOW_MIN: u64 = 2 * CONFIRM_BYTES;
 const WINDOW_AT_START: u64 = 16 << 10;
 const WINDOW_MAX: u64 = 16 << 20;
 
-/// A message of this size gets no further frame, so that the edge node can serve the first ones.
+/// A message of this size gets no further frames, so that the edge node can already serve the first ones.
 const MESSAGE_BYTES: u64 = 15 << 10;
 
-/// How long updates may wait, on the line and again in the outbox, in addition to a round trip.
+/// How long updates may wait beyond a round trip. It applies once to the link and once to the send queue.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// A longer round trip comes from waiting bytes, not from the distance.
+/// A longer round trip is caused by queued bytes rather than by distance.
 const ROUND_TRIP_MAX: Duration = Duration::from_millis(1_500);
 
-/// Counts the bytes of frames on a link. Both sides do so, and agree on the messages that get a confirmation.
+/// Counts the bytes of frames on a link. Both sides count them, so they agree on which messages get a confirmation.
 #[derive(Debug, Default)]
 pub struct ReceivedBytes {
     total: u64,
@@ -54,23 +55,22 @@ impl ReceivedBytes {
 pub enum Next {
     /// Send the mark, and then the frames.
     Send(Option<Mark>, Bytes),
-    /// Ask again after a change of the outbox, after a confirmation, and at this time.
+    /// Ask again when the send queue changes, when a confirmation arrives, or at this time.
     Wait(Option<Instant>),
 }
 
-/// The way of updates to one link.
+/// Sends the updates of one link.
 #[derive(Debug)]
 pub struct FrameSender {
     /// The waiting updates.
-    pub outbox: Outbox,
+    pub queue: SendQueue,
     /// It must forget the topics that end.
     pub codec: FrameCodec,
     /// The number of frames so far.
     pub sent: u64,
     opened_at: Instant,
     next_mark: Instant,
-    /// `None` for an edge node of version 0.4.0.
-    window: Option<Window>,
+    window: Window,
 }
 
 #[derive(Debug, Default)]
@@ -90,7 +90,8 @@ impl Window {
         PATIENCE + self.round_trip
     }
 
-    /// The window is the most that the line has carried within its patience. It shrinks only when bytes have waited, not in a quiet time.
+    /// Sets the window to the most bytes that the link has carried within [`Self::patience`]. It shrinks only if bytes
+    /// were held up, and not because there was little to send.
     fn confirm(&mut self, total: u64, now: Instant) {
         let arrived = std::iter::from_fn(|| self.expected.pop_front_if(|(expected, _)| *expected <= total));
         let Some((total, sent_at)) = arrived.last() else { return };
@@ -106,74 +107,66 @@ impl Window {
 }
 
 impl FrameSender {
-    /// For a link that opens now. `interval` is that of the [`Outbox`].
+    /// For a link that opens now. `interval` is that of the [`SendQueue`].
     #[must_use]
     pub fn new(interval: Duration, now: Instant) -> Self {
         Self {
-            outbox: Outbox::new(interval),
+            queue: SendQueue::new(interval),
             codec: FrameCodec::default(),
             sent: 0,
             opened_at: now,
             next_mark: now,
-            window: None,
+            window: Window { bytes: WINDOW_AT_START, round_trip: ROUND_TRIP_MAX, ..Window::default() },
         }
     }
 
-    /// The edge node confirms frames and reads marks. Call it before the first frame.
-    pub fn expect_confirmations(&mut self) {
-        self.window.get_or_insert_with(|| Window {
-            bytes: WINDOW_AT_START,
-            round_trip: ROUND_TRIP_MAX,
-            ..Window::default()
-        });
-    }
-
-    /// The edge node has got so many bytes.
+    /// Notes that the edge node has received this many bytes in total.
     pub fn confirm(&mut self, total: u64, now: Instant) {
-        if let Some(window) = &mut self.window {
-            window.confirm(total, now);
-        }
+        self.window.confirm(total, now);
     }
 
-    /// Whether the outbox has dropped messages. The link must end.
+    /// Whether the send queue has dropped messages. The link must then end.
     #[must_use]
     pub fn has_overflowed(&self) -> bool {
-        self.outbox.check().is_err()
+        self.queue.check().is_err()
     }
 
     /// A mark that leaves now.
     #[must_use]
-    pub fn mark(&self, now: Instant) -> Option<Mark> {
+    pub fn mark(&self, now: Instant) -> Mark {
         let sent = now.saturating_duration_since(self.opened_at);
-        self.window.is_some().then(|| Mark { sent, behind: self.outbox.behind(now) })
+        Mark { sent, behind: self.queue.behind(now) }
     }
 
     /// Takes the frames for one message.
     ///
     /// # Errors
-    /// If the outbox has dropped messages.
+    /// If the send queue has dropped messages.
     pub fn take(&mut self, now: Instant) -> Result<Next, Overflow> {
-        self.outbox.check()?;
-        let window = self.window.as_ref().filter(|_| !mutated(EdgeMutation::LineFlooded));
-        if window.is_some_and(|window| window.sent.total >= window.confirmed + window.bytes) {
+        self.queue.check()?;
+        let is_full = self.window.sent.total >= self.window.confirmed + self.window.bytes;
+        let ignores_window = mutated(EdgeMutation::LinkFlooded);
+        if is_full && !ignores_window {
             return Ok(Next::Wait(None));
         }
-        let bytes_max = window.map_or(MESSAGE_BYTES, |window| MESSAGE_BYTES.min(window.bytes / 8));
-        let patience = window.map_or(PATIENCE, Window::patience);
-        let mark = self.mark(now).filter(|_| now >= self.next_mark);
+
+        let bytes_max = if ignores_window { MESSAGE_BYTES } else { MESSAGE_BYTES.min(self.window.bytes / 8) };
+        let patience = self.window.patience();
+        let mark = (now >= self.next_mark).then(|| self.mark(now));
         let mut bytes = Vec::new();
         while (bytes.len() as u64) < bytes_max
-            && let Some(frame) = self.outbox.next_frame(now, patience)
+            && let Some(frame) = self.queue.next_frame(now, patience)
         {
             bytes.reserve(64);
             self.codec.write(&frame, &mut bytes);
             self.sent += 1;
         }
         if bytes.is_empty() {
-            return Ok(Next::Wait(self.outbox.due()));
+            return Ok(Next::Wait(self.queue.due()));
         }
-        if let Some(window) = &mut self.window {
-            window.expected.extend(window.sent.add(bytes.len()).map(|total| (total, now)));
+
+        if let Some(total) = self.window.sent.add(bytes.len()) {
+            self.window.expected.push_back((total, now));
         }
         if mark.is_some() {
             self.next_mark = now + MARK_INTERVAL;

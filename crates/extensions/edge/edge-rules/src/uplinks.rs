@@ -1,4 +1,4 @@
-//! Decides when an edge node dials the core, and which of its links carries the updates.
+//! Decides when an edge node connects to the core cluster, and which of its links carries the updates.
 
 use std::time::{Duration, Instant};
 
@@ -12,25 +12,28 @@ pub const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 /// A link counts as lost after this much silence.
 pub const SILENCE_MAX: Duration = Duration::from_secs(5);
 
-/// The longest time between two heartbeats that a site can choose.
+/// The longest time between two heartbeats that an edge node can choose.
 pub const HEARTBEAT_MAX: Duration = Duration::from_secs(300);
 
-/// A second uplink whose heartbeat is later than this is on the same broken line as the first one.
+/// If the heartbeat of the standby link is overdue by more than this, the same outage has hit both links.
 const STANDBY_DELAY_MAX: Duration = Duration::from_millis(1_500);
 
-/// The time between two attempts without a link. They overlap, because an attempt that began during a cut may hang long after it.
+/// The time between two attempts while there is no link. They overlap, because an attempt that began during an outage
+/// may hang long after it.
 const DIAL_INTERVAL: Duration = Duration::from_millis(400);
 
-/// The most heartbeats between two attempts to get a second uplink. A load balancer may lead to the same node again and again.
+/// The longest pause between two attempts to get a standby link, in heartbeats. A load balancer may choose the same
+/// node again and again.
 const STANDBY_HEARTBEATS_MAX: u32 = 16;
 
-/// The most handshakes at the same time. Each takes some kilobytes, and on a narrow line they delay each other until all fail.
+/// The most handshakes at the same time. Each takes some kilobytes, and on a slow link they delay each other until all
+/// fail.
 const HANDSHAKES_MAX: usize = 2;
 
 /// A handshake that takes longer may hang, and no longer counts.
 const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(8);
 
-/// The pause after the core has refused the key.
+/// The pause after the core cluster has refused the key.
 const REFUSED_PAUSE: Duration = Duration::from_secs(2);
 
 /// A task for the caller.
@@ -43,12 +46,12 @@ pub enum Action {
         /// The index of the address.
         address: usize,
     },
-    /// Send all interest over this link, and take updates only from it.
+    /// Request all followed topics over this link, and take updates only from it.
     Activate(u64),
     /// End this link.
     Close(u64),
     /// No link carries updates any more.
-    Cut,
+    Outage,
 }
 
 /// The links of an edge node.
@@ -62,11 +65,11 @@ pub struct Uplinks {
     /// The attempts that have a connection and no heartbeat yet, with the start of the connection.
     handshakes: Vec<(u64, Instant)>,
     next_dial: Instant,
-    /// The pause after the next attempt to get a second uplink.
+    /// The pause after the next attempt to get a standby link.
     standby_interval: Duration,
     round_trip: Duration,
     heartbeat: Duration,
-    /// Whether the core has had several nodes, so that one address can lead to another one.
+    /// Whether the core cluster has had several nodes, so that one address can lead to another one.
     has_seen_peers: bool,
 }
 
@@ -80,9 +83,9 @@ struct Link {
 }
 
 impl Uplinks {
-    /// For a core with this many addresses, at least one.
+    /// For a core cluster with this many addresses, at least one, and this interval between heartbeats.
     #[must_use]
-    pub fn new(addresses: usize, now: Instant) -> Self {
+    pub fn new(addresses: usize, heartbeat: Duration, now: Instant) -> Self {
         Self {
             addresses: addresses.max(1),
             dialed: 0,
@@ -92,7 +95,7 @@ impl Uplinks {
             next_dial: now,
             standby_interval: DIAL_INTERVAL,
             round_trip: Duration::ZERO,
-            heartbeat: HEARTBEAT_INTERVAL,
+            heartbeat,
             has_seen_peers: false,
         }
     }
@@ -103,13 +106,13 @@ impl Uplinks {
         self.active.as_ref().map(|link| (link.number, &*link.node))
     }
 
-    /// The name of the node of the second uplink.
+    /// The name of the core node of the standby link.
     #[must_use]
     pub fn standby(&self) -> Option<&str> {
         self.standby.as_ref().map(|link| &*link.node)
     }
 
-    /// Attempts are further apart on a line with a long round trip, because each takes several.
+    /// Attempts are further apart on a link with a long round trip, because each takes several.
     pub fn set_round_trip(&mut self, round_trip: Duration) {
         self.round_trip = round_trip;
     }
@@ -119,12 +122,12 @@ impl Uplinks {
         self.handshakes.push((link, now));
     }
 
-    /// The core has refused the key.
+    /// The core cluster has refused the key.
     pub fn refused(&mut self, now: Instant) {
         self.next_dial = self.next_dial.max(now + REFUSED_PAUSE);
     }
 
-    /// Something has arrived on a link. On a slow line, heartbeats wait behind other messages.
+    /// Something has arrived on a link. On a slow link, heartbeats wait behind other messages.
     pub fn heard(&mut self, link: u64, now: Instant) {
         if let Some(link) = self.find(link) {
             link.heard_at = now;
@@ -160,7 +163,8 @@ impl Uplinks {
         self.choose(false, now)
     }
 
-    /// Prefers a node with peers. Only a new heartbeat of the second uplink counts, because its node may be the peer that has died.
+    /// Moves from a core node without peers to one that has some. Only a new heartbeat of the standby link counts,
+    /// because its node may be the peer that has died.
     fn leave_lone_node(&mut self, heard: u64, now: Instant) -> Vec<Action> {
         match self.standby.take_if(|standby| standby.number == heard) {
             Some(standby) if standby.nodes >= 2 && !standby.is_draining => self.activate(standby, now),
@@ -179,7 +183,7 @@ impl Uplinks {
     /// A link has ended.
     pub fn closed(&mut self, number: u64, now: Instant) -> Vec<Action> {
         let was_active = self.active.take_if(|link| link.number == number).is_some();
-        // Attempts for a second uplink can hang on a frozen node, and must not delay the first one.
+        // Attempts to get a standby link can hang on a frozen node, and must not delay a new active link.
         self.handshakes.retain(|(link, _)| *link != number && !was_active);
         if was_active || self.standby.take_if(|link| link.number == number).is_some() {
             self.dial_soon(now);
@@ -206,7 +210,7 @@ impl Uplinks {
         (self.next_dial, self.standby_interval) = (now, DIAL_INTERVAL);
     }
 
-    /// Lets the second uplink take over if the first one is gone or drains.
+    /// Lets the standby link take over if the active one is gone or its node drains.
     fn choose(&mut self, has_lost_active: bool, now: Instant) -> Vec<Action> {
         let is_needed = self.active.as_ref().is_none_or(|active| active.is_draining);
         let is_useless = |standby: &mut Link| {
@@ -218,7 +222,7 @@ impl Uplinks {
         if let Some(standby) = self.standby.take_if(|_| is_needed) {
             actions.extend(self.activate(standby, now));
         }
-        actions.extend((has_lost_active && self.active.is_none()).then_some(Action::Cut));
+        actions.extend((has_lost_active && self.active.is_none()).then_some(Action::Outage));
         actions
     }
 
@@ -241,15 +245,9 @@ impl Uplinks {
         self.dialed += 1;
         Some(Action::Dial { link: self.dialed, address })
     }
-
-    /// The links of a site with this time between its heartbeats.
-    #[must_use]
-    pub fn with_heartbeat(self, heartbeat: Duration) -> Self {
-        Self { heartbeat, ..self }
-    }
 }
 
-/// The silence after which such a link counts as lost.
+/// The silence after which a link with this heartbeat interval counts as lost.
 #[must_use]
 pub fn silence_max(heartbeat: Duration) -> Duration {
     SILENCE_MAX + 2 * heartbeat.saturating_sub(HEARTBEAT_INTERVAL)
@@ -264,9 +262,9 @@ mod tests {
     }
 
     #[test]
-    fn site_leaves_a_lone_node_for_one_with_peers() {
+    fn edge_node_leaves_a_lone_core_node_for_one_with_peers() {
         let now = Instant::now();
-        let mut uplinks = Uplinks::new(3, now);
+        let mut uplinks = Uplinks::new(3, HEARTBEAT_INTERVAL, now);
         uplinks.tick(now);
         assert_eq!(uplinks.heartbeat(1, &heartbeat("a", 1), now), [Action::Activate(1)]);
         assert_eq!(uplinks.tick(now), [Action::Dial { link: 2, address: 1 }]);
@@ -276,9 +274,9 @@ mod tests {
     }
 
     #[test]
-    fn site_behind_a_load_balancer_looks_for_the_lost_peers_of_its_node() {
+    fn edge_node_behind_a_load_balancer_looks_for_the_lost_peers_of_its_core_node() {
         let now = Instant::now();
-        let mut uplinks = Uplinks::new(1, now);
+        let mut uplinks = Uplinks::new(1, HEARTBEAT_INTERVAL, now);
         uplinks.heartbeat(1, &heartbeat("a", 1), now);
         assert_eq!(uplinks.tick(now), []);
         uplinks.heartbeat(1, &heartbeat("a", 3), now);
@@ -287,9 +285,9 @@ mod tests {
     }
 
     #[test]
-    fn site_stays_with_a_node_whose_only_peer_has_died() {
+    fn edge_node_stays_with_a_core_node_whose_only_peer_has_died() {
         let now = Instant::now();
-        let mut uplinks = Uplinks::new(2, now);
+        let mut uplinks = Uplinks::new(2, HEARTBEAT_INTERVAL, now);
         uplinks.heartbeat(1, &heartbeat("a", 2), now);
         uplinks.heartbeat(2, &heartbeat("b", 2), now);
         assert_eq!(uplinks.heartbeat(1, &heartbeat("a", 1), now), []);
@@ -299,7 +297,7 @@ mod tests {
     fn only_attempts_with_a_connection_delay_further_ones() {
         for (connects, expected) in [(false, 25), (true, 4)] {
             let start = Instant::now();
-            let mut uplinks = Uplinks::new(1, start);
+            let mut uplinks = Uplinks::new(1, HEARTBEAT_INTERVAL, start);
             for now in (0..25).map(|step| start + step * DIAL_INTERVAL) {
                 if let ([Action::Dial { link, .. }], true) = (&uplinks.tick(now)[..], connects) {
                     uplinks.connected(*link, now);

@@ -1,47 +1,37 @@
-//! Converts the messages between an edge node and the core to protobuf and back.
+//! Converts the messages between an edge node and the core cluster to protobuf and back.
 
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use prost::Message as _;
 use tickwire_market::Symbol;
-use tickwire_proto::mesh::v1::{self as pb, from_core::Body as CoreBody, from_site::Body as SiteBody};
+use tickwire_proto::mesh::v1::{self as pb, from_core::Body as CoreBody, from_site::Body as EdgeBody};
 use tickwire_pubsub::{
     Pattern, Stamp, Topic,
     wire::{stamp_from_wire, stamp_to_wire},
 };
 
 use crate::{
-    Batch, Call, Channel, Confirmation, CoreHeartbeat, Follow, FromCore, FromSite, Hello, Malformed, QueuedMessage,
-    Rules, SiteHeartbeat, SymbolChanges,
-    notice::{CoreNotice, Mark, SendLimits, SiteNotice},
+    Batch, Call, Channel, Confirmation, CoreHeartbeat, EdgeHeartbeat, Follow, FromCore, FromEdge, Hello, Malformed,
+    Mark, QueuedMessage, Rules, SendLimits, SymbolChanges, last_release,
 };
 
 /// A message of an edge node in protobuf.
-pub type SitePacket = pb::FromSite;
+pub type EdgePacket = pb::FromSite;
 
-/// A message of the core in protobuf, or a part of one.
+/// A message of the core cluster in protobuf, or a part of one.
 pub type CorePacket = pb::FromCore;
 
-/// The largest message of the core. A state has up to 48 MiB.
+/// The largest message of the core cluster. A state has up to 48 MiB.
 pub const MESSAGE_BYTES_MAX: usize = 128 << 20;
 
-const SITE_MESSAGE_BYTES_MAX: usize = 4 << 20;
+const EDGE_MESSAGE_BYTES_MAX: usize = 4 << 20;
 
-/// A line with 64 kbit/s carries a part in two seconds.
+/// Large messages travel in parts, because each part shows that the link is alive. At 64 kbit/s, one takes two seconds.
 const PART_BYTES: usize = 16 << 10;
 
 /// The capability of edge nodes that take commands.
 const DEVICES: &str = "devices";
-
-/// The capability of edge nodes that read zero and negative prices.
-const SIGNED: &str = "signed";
-
-/// Whether a packet is the hello of an edge node that cannot read zero and negative prices.
-#[must_use]
-pub fn is_hello_without_signs(packet: &SitePacket) -> bool {
-    matches!(&packet.body, Some(SiteBody::Hello(hello)) if !hello.capabilities.iter().any(|name| name == SIGNED))
-}
 
 fn micros(time: Duration) -> u64 {
     u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
@@ -49,6 +39,10 @@ fn micros(time: Duration) -> u64 {
 
 fn unless_empty(text: String) -> Option<String> {
     (!text.is_empty()).then_some(text)
+}
+
+fn parse_patterns(texts: &[String]) -> Option<Vec<Pattern>> {
+    texts.iter().map(|text| text.parse().ok()).collect()
 }
 
 fn call_to_wire(Call { number, is_for_trades, body }: Call) -> pb::EdgeCall {
@@ -59,49 +53,53 @@ fn call_from_wire(pb::EdgeCall { number, trades, body }: pb::EdgeCall) -> Call {
     Call { number, is_for_trades: trades, body }
 }
 
-impl FromSite {
+impl FromEdge {
     /// The message for the link.
     #[must_use]
-    pub fn into_packet(self) -> SitePacket {
+    pub fn into_packet(self) -> EdgePacket {
         let body = match self {
             Self::Hello(Hello { node, release, has_devices, interval }) => {
-                let capabilities =
-                    has_devices.then_some(DEVICES).into_iter().chain([SIGNED]).map(str::to_owned).collect();
-                SiteBody::Hello(pb::SiteHello { node, release, capabilities, interval_us: micros(interval) })
+                let capabilities = has_devices.then_some(DEVICES).into_iter().chain([last_release::SIGNED_PRICES]);
+                let capabilities = capabilities.map(str::to_owned).collect();
+                EdgeBody::Hello(pb::SiteHello { node, release, capabilities, interval_us: micros(interval) })
             }
-            Self::Heartbeat(SiteHeartbeat { sent, round_trip, clock_ahead_us, sockets, queued }) => {
-                let (sent_us, round_trip_us) = (micros(sent).max(1), micros(round_trip));
-                SiteBody::Heartbeat(pb::SiteHeartbeat { sent_us, round_trip_us, clock_ahead_us, sockets, queued })
+            Self::Heartbeat(EdgeHeartbeat { sent, round_trip, clock_ahead_us, sockets, queued }) => {
+                let sent_us = micros(sent).max(1);
+                let round_trip_us = micros(round_trip);
+                EdgeBody::Heartbeat(pb::SiteHeartbeat { sent_us, round_trip_us, clock_ahead_us, sockets, queued })
             }
             Self::Interest(follow, leave) => {
                 let to_wire = |Follow { id, topic, have }| {
                     let have = (have != Stamp::default()).then(|| stamp_to_wire(have));
                     pb::site_interest::Follow { id, topic, have }
                 };
-                SiteBody::Interest(pb::SiteInterest { follow: follow.into_iter().map(to_wire).collect(), leave })
+                EdgeBody::Interest(pb::SiteInterest { follow: follow.into_iter().map(to_wire).collect(), leave })
             }
-            Self::Call(call) => SiteBody::Call(call_to_wire(call)),
-            Self::Answer(call) => SiteBody::Answer(call_to_wire(call)),
+            Self::Call(call) => EdgeBody::Call(call_to_wire(call)),
+            Self::Answer(call) => EdgeBody::Answer(call_to_wire(call)),
             Self::Messages(Batch { queue, first, messages }) => {
-                SiteBody::Messages(pb::SiteMessages { queue, first, messages })
+                EdgeBody::Messages(pb::SiteMessages { queue, first, messages })
             }
+            Self::Terms(heartbeat) => EdgeBody::Terms(pb::SiteTerms { heartbeat_ms: micros(heartbeat) / 1_000 }),
+            Self::Received(bytes) => EdgeBody::Received(bytes),
         };
-        SitePacket { body: Some(body) }
+        EdgePacket { body: Some(body) }
     }
 
     /// `None` for a part, and for a message of a later version.
     #[must_use]
-    pub fn from_packet(packet: SitePacket) -> Option<Self> {
+    pub fn from_packet(packet: EdgePacket) -> Option<Self> {
         Some(match packet.body? {
-            SiteBody::Hello(pb::SiteHello { node, release, capabilities, interval_us }) => {
+            EdgeBody::Hello(pb::SiteHello { node, release, capabilities, interval_us }) => {
                 let has_devices = capabilities.iter().any(|capability| capability == DEVICES);
                 Self::Hello(Hello { node, release, has_devices, interval: Duration::from_micros(interval_us) })
             }
-            SiteBody::Heartbeat(pb::SiteHeartbeat { sent_us, round_trip_us, clock_ahead_us, sockets, queued }) => {
-                let (sent, round_trip) = (Duration::from_micros(sent_us), Duration::from_micros(round_trip_us));
-                Self::Heartbeat(SiteHeartbeat { sent, round_trip, clock_ahead_us, sockets, queued })
+            EdgeBody::Heartbeat(pb::SiteHeartbeat { sent_us, round_trip_us, clock_ahead_us, sockets, queued }) => {
+                let sent = Duration::from_micros(sent_us);
+                let round_trip = Duration::from_micros(round_trip_us);
+                Self::Heartbeat(EdgeHeartbeat { sent, round_trip, clock_ahead_us, sockets, queued })
             }
-            SiteBody::Interest(pb::SiteInterest { follow, leave }) => {
+            EdgeBody::Interest(pb::SiteInterest { follow, leave }) => {
                 let from_wire = |pb::site_interest::Follow { id, topic, have }| Follow {
                     id,
                     topic,
@@ -109,12 +107,14 @@ impl FromSite {
                 };
                 Self::Interest(follow.into_iter().map(from_wire).collect(), leave)
             }
-            SiteBody::Call(call) => Self::Call(call_from_wire(call)),
-            SiteBody::Answer(call) => Self::Answer(call_from_wire(call)),
-            SiteBody::Messages(pb::SiteMessages { queue, first, messages }) => {
+            EdgeBody::Call(call) => Self::Call(call_from_wire(call)),
+            EdgeBody::Answer(call) => Self::Answer(call_from_wire(call)),
+            EdgeBody::Messages(pb::SiteMessages { queue, first, messages }) => {
                 Self::Messages(Batch { queue, first, messages })
             }
-            SiteBody::Part(_) | SiteBody::Terms(_) | SiteBody::Received(_) => return None,
+            EdgeBody::Terms(terms) => Self::Terms(Duration::from_millis(terms.heartbeat_ms)),
+            EdgeBody::Received(bytes) => Self::Received(bytes),
+            EdgeBody::Part(_) => return None,
         })
     }
 }
@@ -123,6 +123,9 @@ impl FromCore {
     /// The message for the link. A large one has several parts.
     #[must_use]
     pub fn into_packets(self) -> Vec<CorePacket> {
+        if last_release::needs_single_packet(&self) {
+            return vec![self.into_packet()];
+        }
         split(self.into_packet(), |part| CorePacket { body: Some(CoreBody::Part(part)) })
     }
 
@@ -149,7 +152,8 @@ impl FromCore {
             Self::Frames(frames) => CoreBody::Frames(frames),
             Self::Heartbeat(CoreHeartbeat { node, nodes, is_draining, echo, unix_us }) => {
                 let (echo_us, held_us) = echo.map_or((0, 0), |(sent, held)| (micros(sent), micros(held)));
-                let (draining, capabilities) = (is_draining, Vec::new());
+                let draining = is_draining;
+                let capabilities = Vec::new();
                 CoreBody::Heartbeat(pb::CoreHeartbeat {
                     node,
                     nodes,
@@ -171,12 +175,19 @@ impl FromCore {
             Self::Confirmation(Confirmation { next, refused, code, topic }) => {
                 CoreBody::Receipt(pb::CoreReceipt { next, refused, code, topic })
             }
+            Self::Mark(Mark { sent, behind }) => {
+                CoreBody::Mark(pb::CoreMark { sent_ms: micros(sent) / 1_000, behind_ms: micros(behind) / 1_000 })
+            }
+            Self::Limits(SendLimits { devices, message_bytes }) => CoreBody::Limits(pb::CoreLimits {
+                devices: devices.iter().map(ToString::to_string).collect(),
+                message_bytes: message_bytes as u64,
+            }),
         };
         CorePacket { body: Some(body) }
     }
 
     fn from_packet(packet: CorePacket) -> Result<Option<Self>, Malformed> {
-        // A later version of the core may allow more characters.
+        // Invalid names are skipped, because a later release may allow more characters.
         let symbols = |names: Vec<String>| names.iter().filter_map(|name| Symbol::new(name).ok()).collect();
         let Some(body) = packet.body else { return Ok(None) };
         Ok(Some(match body {
@@ -196,81 +207,17 @@ impl FromCore {
             CoreBody::Receipt(pb::CoreReceipt { next, refused, code, topic }) => {
                 Self::Confirmation(Confirmation { next, refused, code, topic })
             }
-            CoreBody::Mark(_) | CoreBody::Limits(_) => return Ok(None),
-            CoreBody::Part(_) => return Err(Malformed),
-        }))
-    }
-}
-
-impl SiteNotice {
-    /// The notice for the link.
-    #[must_use]
-    pub fn into_packet(self) -> SitePacket {
-        let body = match self {
-            Self::Terms(heartbeat) => SiteBody::Terms(pb::SiteTerms { heartbeat_ms: micros(heartbeat) / 1_000 }),
-            Self::Received(bytes) => SiteBody::Received(bytes),
-        };
-        SitePacket { body: Some(body) }
-    }
-
-    /// `None` for other packets.
-    #[must_use]
-    pub fn of(packet: &SitePacket) -> Option<Self> {
-        match packet.body.as_ref()? {
-            SiteBody::Terms(terms) => Some(Self::Terms(Duration::from_millis(terms.heartbeat_ms))),
-            SiteBody::Received(bytes) => Some(Self::Received(*bytes)),
-            _ => None,
-        }
-    }
-}
-
-impl CoreNotice {
-    /// The notice for the link. It has no parts.
-    #[must_use]
-    pub fn into_packet(self) -> CorePacket {
-        let body = match self {
-            Self::Mark(Mark { sent, behind }) => {
-                CoreBody::Mark(pb::CoreMark { sent_ms: micros(sent) / 1_000, behind_ms: micros(behind) / 1_000 })
-            }
-            Self::Limits(SendLimits { devices, message_bytes }) => CoreBody::Limits(pb::CoreLimits {
-                devices: devices.iter().map(ToString::to_string).collect(),
-                message_bytes: message_bytes as u64,
-            }),
-        };
-        CorePacket { body: Some(body) }
-    }
-
-    /// `None` for other packets.
-    #[must_use]
-    pub fn of(packet: &CorePacket) -> Option<Self> {
-        match packet.body.as_ref()? {
-            CoreBody::Mark(mark) => Some(Self::Mark(Mark {
+            CoreBody::Mark(mark) => Self::Mark(Mark {
                 sent: Duration::from_millis(mark.sent_ms),
                 behind: Duration::from_millis(mark.behind_ms),
-            })),
-            CoreBody::Limits(limits) => Some(Self::Limits(SendLimits {
-                devices: limits.devices.iter().map(|text| text.parse().ok()).collect::<Option<_>>()?,
-                message_bytes: limits.message_bytes.try_into().unwrap_or(usize::MAX),
-            })),
-            _ => None,
-        }
-    }
-}
-
-impl SendLimits {
-    /// The content of their file.
-    #[must_use]
-    pub fn save(self) -> Vec<u8> {
-        CoreNotice::Limits(self).into_packet().encode_length_delimited_to_vec()
-    }
-
-    /// `None` if the file is damaged.
-    #[must_use]
-    pub fn load(file: &[u8]) -> Option<Self> {
-        match CoreNotice::of(&CorePacket::decode_length_delimited(file).ok()?)? {
-            CoreNotice::Limits(limits) => Some(limits),
-            CoreNotice::Mark(_) => None,
-        }
+            }),
+            CoreBody::Limits(limits) => {
+                let Some(devices) = parse_patterns(&limits.devices) else { return Ok(None) };
+                let message_bytes = limits.message_bytes.try_into().unwrap_or(usize::MAX);
+                Self::Limits(SendLimits { devices, message_bytes })
+            }
+            CoreBody::Part(_) => return Err(Malformed),
+        }))
     }
 }
 
@@ -292,9 +239,9 @@ impl Parts {
     ///
     /// # Errors
     /// If the message is malformed or has more than 4 MiB.
-    pub fn read_of_site(&mut self, packet: SitePacket) -> Result<Option<FromSite>, Malformed> {
-        let Some(SiteBody::Part(part)) = &packet.body else { return Ok(FromSite::from_packet(packet)) };
-        Ok(self.join(part, SITE_MESSAGE_BYTES_MAX)?.and_then(FromSite::from_packet))
+    pub fn read_from_edge(&mut self, packet: EdgePacket) -> Result<Option<FromEdge>, Malformed> {
+        let Some(EdgeBody::Part(part)) = &packet.body else { return Ok(FromEdge::from_packet(packet)) };
+        Ok(self.join(part, EDGE_MESSAGE_BYTES_MAX)?.and_then(FromEdge::from_packet))
     }
 
     fn join<P: prost::Message + Default>(&mut self, part: &pb::EdgePart, limit: usize) -> Result<Option<P>, Malformed> {
@@ -307,8 +254,8 @@ impl Parts {
 
     /// The parts of a packet of an edge node. A small one stays as it is.
     #[must_use]
-    pub fn of_site(packet: SitePacket) -> Vec<SitePacket> {
-        split(packet, |part| SitePacket { body: Some(SiteBody::Part(part)) })
+    pub fn of_edge(packet: EdgePacket) -> Vec<EdgePacket> {
+        split(packet, |part| EdgePacket { body: Some(EdgeBody::Part(part)) })
     }
 }
 
@@ -340,16 +287,15 @@ fn rules_to_wire(rules: Rules) -> pb::CoreRules {
         channels: rules.channels.into_iter().map(channel).collect(),
         anonymous_read: rules.anonymous_read,
         anonymous_write: rules.anonymous_write,
-        rights_script: rules.rights_script.unwrap_or_default(),
-        trade_topics: rules.trade_topics,
+        rights_script: rules.permissions_script.unwrap_or_default(),
+        trade_topics: last_release::TRADE_TOPICS,
         allow: texts(&rules.allow),
         publish: texts(&rules.publish),
     }
 }
 
-/// No rule is skipped, because a later one might allow more.
+/// Fails rather than skip a rule, because the next matching rule might allow more.
 fn rules_from_wire(rules: pb::CoreRules) -> Option<Rules> {
-    let patterns = |texts: &[String]| texts.iter().map(|text| text.parse().ok()).collect::<Option<_>>();
     let channel = |channel: pb::core_rules::Channel| {
         Some(Channel {
             pattern: channel.pattern.parse().ok()?,
@@ -365,28 +311,43 @@ fn rules_from_wire(rules: pb::CoreRules) -> Option<Rules> {
         channels: rules.channels.into_iter().map(channel).collect::<Option<_>>()?,
         anonymous_read: rules.anonymous_read,
         anonymous_write: rules.anonymous_write,
-        rights_script: unless_empty(rules.rights_script),
-        trade_topics: rules.trade_topics,
-        allow: patterns(&rules.allow)?,
-        publish: patterns(&rules.publish)?,
+        permissions_script: unless_empty(rules.rights_script),
+        allow: parse_patterns(&rules.allow)?,
+        publish: parse_patterns(&rules.publish)?,
     })
 }
 
 impl QueuedMessage {
-    /// Its bytes on disk and on the line.
+    /// Its bytes, which are the same on disk and on the link.
     #[must_use]
     pub fn encode(self) -> Vec<u8> {
-        let Self { topic, payload, properties, qos, retain, expires_us } = self;
-        let expires_us = expires_us.unwrap_or(0);
-        pb::SiteMessage { topic, payload, properties, qos, retain, expires_us, run: 0, queued_us: 0 }.encode_to_vec()
+        let message = pb::SiteMessage {
+            topic: self.topic,
+            payload: self.payload,
+            properties: self.properties,
+            qos: self.qos,
+            retain: self.retain,
+            expires_us: self.expires_us.unwrap_or(0),
+            run: self.run.unwrap_or(0),
+            queued_us: self.queued_us.unwrap_or(0),
+        };
+        message.encode_to_vec()
     }
 
     /// `None` if the bytes are malformed.
     #[must_use]
     pub fn decode(bytes: Bytes) -> Option<Self> {
-        let pb::SiteMessage { topic, payload, properties, qos, retain, expires_us, .. } =
-            pb::SiteMessage::decode(bytes).ok()?;
-        Some(Self { topic, payload, properties, qos, retain, expires_us: (expires_us != 0).then_some(expires_us) })
+        let message = pb::SiteMessage::decode(bytes).ok()?;
+        Some(Self {
+            topic: message.topic,
+            payload: message.payload,
+            properties: message.properties,
+            qos: message.qos,
+            retain: message.retain,
+            expires_us: (message.expires_us != 0).then_some(message.expires_us),
+            run: (message.run != 0).then_some(message.run),
+            queued_us: (message.queued_us != 0).then_some(message.queued_us),
+        })
     }
 }
 
@@ -403,15 +364,15 @@ mod tests {
     }
 
     #[test]
-    fn large_message_of_a_site_arrives_in_parts_up_to_the_limit() {
-        let batch = |bytes| FromSite::Messages(Batch { queue: 1, first: 2, messages: vec![vec![7; bytes].into()] });
-        let read = |message: FromSite| {
+    fn large_message_of_an_edge_node_arrives_in_parts_up_to_the_limit() {
+        let batch = |bytes| FromEdge::Messages(Batch { queue: 1, first: 2, messages: vec![vec![7; bytes].into()] });
+        let read = |message: FromEdge| {
             let mut parts = Parts::default();
-            let read = Parts::of_site(message.into_packet()).into_iter().map(|part| parts.read_of_site(part));
+            let read = Parts::of_edge(message.into_packet()).into_iter().map(|part| parts.read_from_edge(part));
             read.collect::<Result<Vec<_>, _>>()
         };
         assert_eq!(read(batch(PART_BYTES)), Ok(vec![None, Some(batch(PART_BYTES))]));
-        assert_eq!(read(batch(SITE_MESSAGE_BYTES_MAX)), Err(Malformed));
+        assert_eq!(read(batch(EDGE_MESSAGE_BYTES_MAX)), Err(Malformed));
     }
 
     /// Later versions must read the files and queues of this one.
@@ -424,5 +385,6 @@ mod tests {
         assert_eq!(FromCore::load(Bytes::from_static(&file[..20])), Err(Malformed));
         let message = QueuedMessage::decode(Bytes::from_static(b"\x0a\x03a/b\x12\x0221\x20\x01")).unwrap();
         assert_eq!((&*message.topic, &message.payload[..], message.qos), ("a/b", &b"21"[..], 1));
+        assert_eq!((message.run, message.queued_us), (None, None));
     }
 }

@@ -1,4 +1,5 @@
-//! Commands to the devices at sites. The core keeps no list of them: it asks the sites whose keys name a device.
+//! Routes commands to the devices at edge locations. The core cluster keeps no list of these devices, and instead asks
+//! the locations whose keys allow the device.
 
 use std::{
     sync::Arc,
@@ -12,27 +13,27 @@ use tickwire_config::edge::is_listed;
 use tickwire_market::Moment;
 use tickwire_pubsub::{NodeId, requests::Handlers};
 
-use super::{Link, SiteLinks};
-use crate::wire::{SiteAnswer, SiteRequest};
+use super::{EdgeLinks, Link};
+use crate::wire::{EdgeDeviceAnswer, EdgeDeviceRequest};
 
-/// How long another node may take to answer, beyond the time of the site.
+/// How much longer another core node may take to respond than the edge node that it asks.
 const NODE_GRACE: Duration = Duration::from_secs(1);
 
-/// The same for a site, beyond the deadline of a command.
-const LINE_GRACE: Duration = Duration::from_secs(2);
+/// How long an edge node may take to respond after the deadline of a command.
+const LINK_GRACE: Duration = Duration::from_secs(2);
 
-impl SiteLinks {
+impl EdgeLinks {
     /// Answers the requests of other nodes.
     pub(crate) fn register(self: &Arc<Self>, handlers: &mut Handlers) {
         let links = Arc::clone(self);
-        handlers.serve(move |_, request| Arc::clone(&links).ask_own_sites(request));
+        handlers.serve(move |_, request| Arc::clone(&links).ask_own_links(request));
     }
 
-    /// The links that can have a device, the newest one first. An older one may be dead without this node knowing it.
+    /// The links behind which a device may be, newest first. An older one may be dead without this node knowing it.
     fn links_of(&self, device: Option<&str>) -> Vec<Arc<Link>> {
         let settings = self.devices.settings();
         let may_have = |link: &Arc<Link>| {
-            let devices = settings.extra.site_keys.get(&*link.site).map_or(&[][..], |key| &key.devices);
+            let devices = settings.config.site_keys.get(&*link.location).map_or(&[][..], |key| &key.devices);
             let is_alive = link.active_since.get().is_some() && !link.is_silent();
             is_alive
                 && link.hello.has_devices
@@ -43,25 +44,25 @@ impl SiteLinks {
         links
     }
 
-    async fn ask_own_sites(self: Arc<Self>, request: SiteRequest) -> SiteAnswer {
-        let mut answer = SiteAnswer::default();
+    async fn ask_own_links(self: Arc<Self>, request: EdgeDeviceRequest) -> EdgeDeviceAnswer {
+        let mut answer = EdgeDeviceAnswer::default();
         match &request {
-            SiteRequest::Find(device) => {
+            EdgeDeviceRequest::Find(device) => {
                 answer.linked_for =
                     self.links_of(Some(device)).first().and_then(|link| Some(link.active_since.get()?.elapsed()));
             }
-            SiteRequest::Command { device, deadline, .. } => {
+            EdgeDeviceRequest::Command { device, deadline, .. } => {
                 answer.outcome = Some(CommandOutcome::Unreachable);
                 for link in self.links_of(Some(device)) {
                     let request = expiring(request.clone(), &link);
-                    let outcome = link.ask(&request, *deadline + LINE_GRACE).await.and_then(|answer| answer.outcome);
+                    let outcome = link.ask(&request, *deadline + LINK_GRACE).await.and_then(|answer| answer.outcome);
                     let limit = self.devices.limits.packet_bytes;
                     let outcome = outcome.filter(|outcome| match outcome {
                         CommandOutcome::Replied(reply) if reply.len() > limit => {
                             tickwire_runtime::telemetry::refused(
                                 "message_too_big",
                                 "reply of an edge location refused",
-                                &link.site,
+                                &link.location,
                             );
                             false
                         }
@@ -73,36 +74,46 @@ impl SiteLinks {
                     }
                 }
             }
-            SiteRequest::List => {
-                let (links, settings) = (self.links_of(None), self.devices.settings());
-                let lists = join_all(links.iter().map(|link| link.ask(&request, LINE_GRACE))).await;
+            EdgeDeviceRequest::List => {
+                let links = self.links_of(None);
+                let settings = self.devices.settings();
+                let lists = join_all(links.iter().map(|link| link.ask(&request, LINK_GRACE))).await;
                 for (link, list) in links.iter().zip(lists) {
-                    let is_of_site = |device: &String| {
+                    let is_of_location = |device: &String| {
                         is_device_name(device)
                             && settings
-                                .extra
+                                .config
                                 .site_keys
-                                .get(&*link.site)
+                                .get(&*link.location)
                                 .is_some_and(|key| is_listed(&key.devices, device))
                     };
-                    answer.devices.extend(list.into_iter().flat_map(|list| list.devices).filter(is_of_site));
+                    answer.devices.extend(list.into_iter().flat_map(|list| list.devices).filter(is_of_location));
                 }
             }
         }
         answer
     }
 
-    async fn ask_all(self: &Arc<Self>, request: SiteRequest, deadline: Duration) -> Vec<(NodeId, SiteAnswer)> {
-        let own = Box::pin(Arc::clone(self).ask_own_sites(request.clone()));
+    async fn ask_all(
+        self: &Arc<Self>,
+        request: EdgeDeviceRequest,
+        deadline: Duration,
+    ) -> Vec<(NodeId, EdgeDeviceAnswer)> {
+        let own = Box::pin(Arc::clone(self).ask_own_links(request.clone()));
         let answers = self.node.peers.ask_all(&request, own, deadline).await;
         answers.into_iter().filter_map(|answer| Some((answer.node, answer.answer.ok()?))).collect()
     }
 
-    async fn send_command(self: Arc<Self>, device: String, command: SiteRequest, deadline: Duration) -> CommandOutcome {
-        if !self.devices.settings().extra.site_keys.values().any(|key| is_listed(&key.devices, &device)) {
+    async fn send_command(
+        self: Arc<Self>,
+        device: String,
+        command: EdgeDeviceRequest,
+        deadline: Duration,
+    ) -> CommandOutcome {
+        if !self.devices.settings().config.site_keys.values().any(|key| is_listed(&key.devices, &device)) {
             return CommandOutcome::Offline;
         }
-        let found = self.ask_all(SiteRequest::Find(device), NODE_GRACE).await;
+        let found = self.ask_all(EdgeDeviceRequest::Find(device), NODE_GRACE).await;
         let mut nodes: Vec<_> =
             found.into_iter().filter_map(|(node, answer)| Some((answer.linked_for?, node))).collect();
         nodes.sort();
@@ -111,12 +122,12 @@ impl SiteLinks {
         for (_, node) in nodes {
             let mut command = command.clone();
             let answer = match node == *peers.local() {
-                true => Ok(Arc::clone(&self).ask_own_sites(command).await),
+                true => Ok(Arc::clone(&self).ask_own_links(command).await),
                 false => {
-                    if let SiteRequest::Command { awaited_until_us, .. } = &mut command {
+                    if let EdgeDeviceRequest::Command { awaited_until_us, .. } = &mut command {
                         *awaited_until_us = Some(Moment::now().after(deadline + NODE_GRACE).unix_us);
                     }
-                    peers.ask(&node, &command, deadline + LINE_GRACE + NODE_GRACE).await
+                    peers.ask(&node, &command, deadline + LINK_GRACE + NODE_GRACE).await
                 }
             };
             outcome = match answer {
@@ -132,19 +143,19 @@ impl SiteLinks {
     }
 }
 
-/// Adds the end of a command by the clock of the edge node, because the line can hold it for any time.
-fn expiring(mut command: SiteRequest, link: &Link) -> SiteRequest {
-    if let SiteRequest::Command { deadline, expires_at, awaited_until_us, .. } = &mut command {
+/// Sets the time at which a command expires, by the clock of the edge node, because the link can delay it for any time.
+fn expiring(mut command: EdgeDeviceRequest, link: &Link) -> EdgeDeviceRequest {
+    if let EdgeDeviceRequest::Command { deadline, expires_at, awaited_until_us, .. } = &mut command {
         *deadline = time_left(*deadline, awaited_until_us.take(), Moment::now().unix_us);
         // The heartbeat has taken one half of the round trip, and the command takes the other one.
         let round_trip = link.heartbeat.lock().map_or(Duration::ZERO, |(heartbeat, _)| heartbeat.round_trip);
         let now = link.clock.lock().read(Instant::now());
-        *expires_at = now.map(|now| now.saturating_add(round_trip.min(LINE_GRACE) + *deadline));
+        *expires_at = now.map(|now| now.saturating_add(round_trip.min(LINK_GRACE) + *deadline));
     }
     command
 }
 
-impl SiteDevices for SiteLinks {
+impl SiteDevices for EdgeLinks {
     fn command(
         self: Arc<Self>,
         device: String,
@@ -152,7 +163,7 @@ impl SiteDevices for SiteLinks {
         wants_reply: bool,
         deadline: Duration,
     ) -> BoxFuture<'static, CommandOutcome> {
-        let command = SiteRequest::Command {
+        let command = EdgeDeviceRequest::Command {
             device: device.clone(),
             payload,
             wants_reply,
@@ -165,10 +176,10 @@ impl SiteDevices for SiteLinks {
 
     fn list(self: Arc<Self>) -> BoxFuture<'static, Vec<String>> {
         Box::pin(async move {
-            if self.devices.settings().extra.site_keys.values().all(|key| key.devices.is_empty()) {
+            if self.devices.settings().config.site_keys.values().all(|key| key.devices.is_empty()) {
                 return Vec::new();
             }
-            let answers = self.ask_all(SiteRequest::List, LINE_GRACE + NODE_GRACE).await;
+            let answers = self.ask_all(EdgeDeviceRequest::List, LINK_GRACE + NODE_GRACE).await;
             answers.into_iter().flat_map(|(_, answer)| answer.devices).collect()
         })
     }

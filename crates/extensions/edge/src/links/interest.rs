@@ -20,24 +20,24 @@ use tickwire_shared::{replication::encode_update, state::StateGuard};
 use tickwire_topics::reading::params::MAX_RATE_LONGEST;
 use tokio_util::sync::DropGuard;
 
-use super::{Link, LinkEnd, SiteLinks, may_read_ticker};
+use super::{EdgeLinks, Link, LinkEnd, may_read_ticker};
 
-/// The states of one link. Each keeps a copy on this node.
+/// The most shared states of one link. This node keeps a copy of each.
 const STATES_MAX: usize = 10_000;
 
 /// The snapshots that are fetched from their owners at the same time.
 const JOINS_AT_ONCE: usize = 256;
 
-/// Numbers of topics are doubled in frames.
+/// The highest number of a topic. Frames carry twice the number, which must not overflow.
 const ID_MAX: u64 = 1 << 60;
 
-/// The topics in one message of an edge node.
+/// The most topics that an edge node may request in one message.
 pub(crate) const FOLLOWS_MAX: usize = 2_000;
 
 /// The pause before the trades of a symbol are asked for again.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// The ways in which the core keeps the copy of a site up to date.
+/// Where the messages of a followed topic come from.
 enum Source {
     Ticker(Symbol),
     Trades(Symbol),
@@ -55,7 +55,7 @@ struct Followed {
 
 /// The topics of one link.
 pub(super) struct Interest {
-    links: Arc<SiteLinks>,
+    links: Arc<EdgeLinks>,
     link: Arc<Link>,
     sink: SinkId,
     topics: HashMap<u64, Followed>,
@@ -68,7 +68,7 @@ pub(super) struct Interest {
 }
 
 impl Interest {
-    pub(super) fn new(links: Arc<SiteLinks>, link: Arc<Link>) -> Self {
+    pub(super) fn new(links: Arc<EdgeLinks>, link: Arc<Link>) -> Self {
         let sink = links.node.pubsub.attach(Arc::clone(&link.updates) as _);
         Self {
             links,
@@ -83,7 +83,7 @@ impl Interest {
         }
     }
 
-    /// A ticker and the trades of each symbol, and the states.
+    /// The limit leaves room for the ticker and the trades of each symbol, and for the shared states.
     fn topics_max(&self) -> usize {
         2 * self.links.node.market.config().symbols_max + STATES_MAX
     }
@@ -110,21 +110,25 @@ impl Interest {
 
     /// The kind of a topic, or the code with which it is refused.
     fn source_of(&self, topic: &Topic) -> Result<Source, &'static str> {
-        let (settings, site) = (self.links.devices.settings(), &*self.link.site);
+        let settings = self.links.devices.settings();
+        let location = &*self.link.location;
         let trades = symbol_of_internal_topic(topic);
         if let Some(symbol) = trades.clone().or_else(|| Symbol::from_ticker_topic(topic)) {
-            let may_read = may_read_ticker(&settings, site, &symbol.ticker_topic());
+            let may_read = may_read_ticker(&settings, location, &symbol.ticker_topic());
             let source = if trades.is_some() { Source::Trades(symbol) } else { Source::Ticker(symbol) };
             return may_read.then_some(source).ok_or("forbidden");
         }
         let action = match settings.state_rule(topic) {
             _ if topic.as_str() == SCRIPTS_STATE => return Ok(Source::State),
-            Some(_) if self.links.logic.is_used_at_edge(topic) => Action::ReadForCode,
+            Some(_) if self.links.scripts.is_used_at_edge(topic) => Action::ReadForCode,
             Some(_) => Action::Read,
             None if topic.starts_with(OWN_STATE_PREFIX) => Action::ReadForCode,
             None => return Err("unmatched_topic"),
         };
-        settings.authorize(settings.site(site), action, topic).map(|()| Source::State).map_err(|error| error.code())
+        settings
+            .authorize(settings.edge_node(location), action, topic)
+            .map(|()| Source::State)
+            .map_err(|error| error.code())
     }
 
     fn follow(&mut self, id: u64, topic: Topic, have: Stamp) -> Result<(), &'static str> {
@@ -164,7 +168,7 @@ impl Interest {
             ended.drop_guard()
         });
         let subscription = (!is_state).then(|| {
-            self.link.updates.sender.lock().outbox.follow(id, &topic, matches!(source, Source::Ticker(_)));
+            self.link.updates.sender.lock().queue.follow(id, &topic, matches!(source, Source::Ticker(_)));
             self.links.node.pubsub.subscribe(&topic, self.sink)
         });
         self.states += usize::from(is_state);
@@ -180,19 +184,19 @@ impl Interest {
         self.states -= usize::from(matches!(followed.source, Source::State));
         self.link.updates.topics.store(self.topics.len(), Relaxed);
         let mut sender = self.link.updates.sender.lock();
-        sender.outbox.leave(&followed.topic);
+        sender.queue.leave(&followed.topic);
         sender.codec.forget(id);
     }
 
     fn refuse(&mut self, id: u64, topic: &str, code: &'static str) {
-        let cause = format_args!("{:?} asks for {:?}", &*self.link.site, truncated(topic));
+        let cause = format_args!("{:?} asks for {:?}", &*self.link.location, truncated(topic));
         telemetry::refused(code, "topic of an edge location refused", &cause);
         self.leave(id);
         self.refusals.push_back(FromCore::Refusal(id, code.to_owned()));
     }
 
-    /// Ends the topics that the site may no longer read.
-    pub(super) fn check_rights(&mut self) {
+    /// Ends the topics that the edge node may no longer read.
+    pub(super) fn check_permissions(&mut self) {
         let refusal = |(id, it): (&u64, &Followed)| Some((*id, self.source_of(&it.topic).err()?, it.topic.clone()));
         for (id, code, topic) in self.topics.iter().filter_map(refusal).collect::<Vec<_>>() {
             self.refuse(id, &topic, code);
@@ -219,7 +223,7 @@ impl Interest {
             }
             Ok(room) = link.messages.reserve(), if !self.refusals.is_empty() => {
                 if let Some(refusal) = self.refusals.pop_front() {
-                    room.send(refusal.into());
+                    room.send(refusal);
                 }
             }
             else => std::future::pending().await,
@@ -232,11 +236,12 @@ impl Interest {
         };
         *is_asked = false;
         let request = JoinRequest { symbol: symbol.clone(), since: None, merge_missed: false };
-        let joined = self.links.node.market.full_snapshot(request);
-        let (topic, updates) = (topic.clone(), Arc::clone(&self.link.updates));
+        let joined = self.links.node.market.join(request);
+        let topic = topic.clone();
+        let updates = Arc::clone(&self.link.updates);
         self.joins.push(Box::pin(async move {
             match joined.wait().await {
-                Ok(snapshot) => updates.sender.lock().outbox.answer_with_halt(id, &topic, &snapshot, Instant::now()),
+                Ok(snapshot) => updates.sender.lock().queue.answer(id, &topic, &snapshot, Instant::now()),
                 Err(JoinRefusal::UnknownSymbol) => return Some(id),
             }
             updates.changed.notify_one();
@@ -252,8 +257,8 @@ impl Drop for Interest {
     }
 }
 
-impl SiteLinks {
-    /// A node keeps the batches of a symbol's trades in order only while it has a reader.
+impl EdgeLinks {
+    /// Reads the trades of a symbol without using them, because a node keeps them in order only while it has a reader.
     async fn read_trades(self: Arc<Self>, symbol: Symbol) {
         let Ok(topic) = Topic::new(&format!("{TRADES_PREFIX}{symbol}")) else { return };
         let join = TradeJoin { symbol, topic, since: None, limit: 0 };
@@ -265,7 +270,7 @@ impl SiteLinks {
         }
     }
 
-    /// Sends the changes after `has`. While the line is busy, they are merged.
+    /// Sends the changes after `has`. While the link is busy, they are conflated.
     async fn send_state(self: Arc<Self>, link: Arc<Link>, guard: StateGuard, mut has: Stamp) {
         self.states.ready(guard.topic()).wait().await;
         let name = guard.topic().name.clone();
@@ -278,7 +283,7 @@ impl SiteLinks {
             positions.mark_unchanged();
             let update = guard.read(|state| state.log.update_for_mirror(has));
             has = update.last;
-            room.send(FromCore::State(name.clone(), encode_update(&update)).into());
+            room.send(FromCore::State(name.clone(), encode_update(&update)));
             tokio::time::sleep(link.hello.interval.min(MAX_RATE_LONGEST)).await;
             if positions.changed().await.is_err() {
                 return;
@@ -287,16 +292,19 @@ impl SiteLinks {
     }
 
     async fn send_scripts(&self, link: &Link, name: &Topic) {
-        let logic = &self.logic;
-        logic.loaded().await;
-        let (mut rounds, mut sent) = (logic.rounds(), None);
+        let mut loads = self.scripts.loads();
+        if loads.wait_for(|loads| *loads > 0).await.is_err() {
+            return;
+        }
+
+        let mut sent = None;
         loop {
-            let catalog = self.states.whole(name).and_then(|whole| logic.catalog_for_edge(whole));
+            let catalog = self.states.whole(name).and_then(|whole| self.scripts.catalog_for_edge(whole));
             if let Some(catalog) = catalog.filter(|catalog| sent != Some(catalog.last.epoch)) {
                 sent = Some(catalog.last.epoch);
                 link.send(FromCore::State(name.clone(), encode_update(&catalog))).await;
             }
-            if rounds.changed().await.is_err() {
+            if loads.changed().await.is_err() {
                 return;
             }
         }

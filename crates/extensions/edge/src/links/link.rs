@@ -1,4 +1,4 @@
-//! One link of an edge node at the core.
+//! One link from an edge node, as the core node sees it.
 
 use std::{
     collections::BTreeSet,
@@ -9,21 +9,16 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures_util::{
-    FutureExt as _, Stream, StreamExt as _,
-    future::{BoxFuture, OptionFuture},
-    stream,
-    stream::FuturesUnordered,
-};
+use futures_util::{FutureExt as _, Stream, StreamExt as _, future::BoxFuture, stream, stream::FuturesUnordered};
 use http::HeaderMap;
 use parking_lot::Mutex;
 use tickwire_access::{gate::Denied, settings::ActiveSettings};
 use tickwire_auth::{AuthError, Identity, unix_now};
 use tickwire_edge_rules::{
-    Call, CoreHeartbeat, CorePacket, FromCore, FromSite, HEARTBEAT_INTERVAL, HEARTBEAT_MAX, Hello, PeerClock, Rules,
-    SendLimits, SiteHeartbeat, SiteNotice, SymbolChanges, silence_max,
+    Call, CoreHeartbeat, CorePacket, EdgeHeartbeat, FromCore, FromEdge, HEARTBEAT_INTERVAL, HEARTBEAT_MAX, Hello,
+    PeerClock, Rules, SendLimits, SymbolChanges, silence_max,
 };
-use tickwire_market::{Moment, OlderEdge, Symbol};
+use tickwire_market::{Moment, Symbol};
 use tickwire_node::CoreParts;
 use tickwire_pubsub::{
     NodeId,
@@ -34,56 +29,42 @@ use tickwire_topics::quotes::MayRead;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, broadcast::error::RecvError, mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
-use super::{
-    SiteLinks,
-    interest::Interest,
-    may_read_ticker,
-    messages::BATCH_MAX,
-    updates::{ToSite, Updates},
-};
+use super::{EdgeLinks, interest::Interest, may_read_ticker, messages::BATCH_MAX, updates::Updates};
 use crate::{
     calls::{CALLS_MAX, Calls, unanswered},
+    core_rules,
     relay::Relay,
 };
 
-/// The core keeps a silent link for this much longer than its edge node does.
+/// The core cluster keeps a silent link for this much longer than its edge node does.
 const SILENCE_GRACE: Duration = Duration::from_secs(25);
 
 const HELLO_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The links of one key to this node. An edge node has one, and some more for a moment after a cut.
+/// The most links of one key to this node. An edge node has one, and a few more for a moment after an outage.
 const LINKS_MAX: usize = 128;
 
-/// The messages that wait for the line, besides updates. Their senders wait for room.
+/// The most messages that wait for the link, apart from updates. Their senders wait for room.
 const MESSAGES_MAX: usize = 16;
 
 /// An edge node has at most four batches under way.
 const BATCHES_MAX: usize = 16;
 
-/// The requests of a site that are answered at the same time. The others wait.
+/// The requests of an edge node that are answered at the same time. The others wait.
 const READS_AT_ONCE: usize = 16;
 
 /// The size of all requests of a link that wait for their answers.
 const CALL_BYTES_MAX: usize = 8 << 20;
 
-/// The size of a request for bars or statistics. It has up to 500 queries, which are counted only after all have taken memory.
+/// The largest request for bars or statistics. Its limit of 500 queries applies only after decoding, which already
+/// takes memory.
 const READ_BYTES_MAX: usize = 256 << 10;
 
 /// The longest name or version of an edge node.
 const NAME_CHARS_MAX: usize = 128;
 
-/// A packet of the edge node.
-#[derive(Debug)]
-pub(crate) enum Arrival {
-    Message(FromSite),
-    /// The hello of an edge node that cannot read zero and negative prices.
-    OlderHello(FromSite),
-    Notice(SiteNotice),
-    /// Only a sign of life.
-    Part,
-}
-
-type Received = Result<Arrival, LinkEnd>;
+/// `None` for a part of a large message, which only shows that the link is alive.
+type Received = Result<Option<FromEdge>, LinkEnd>;
 
 /// Why a link is refused or ends.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -91,11 +72,10 @@ pub(crate) enum LinkEnd {
     #[error(transparent)]
     Denied(Denied),
     #[error("the key of an edge node needs scopes = [\"edge\"] in the core cluster's [[auth.key]]")]
-    NoSite,
+    NoEdgeKey,
     #[error("this node is an edge node itself; name the core cluster in edge.core")]
     NotAtEdge,
-    #[error("the core cluster has zero or negative prices, which need version 0.7.0; upgrade the edge node")]
-    TooOld,
+
     #[error("the node starts or drains")]
     Draining,
     #[error("{0}")]
@@ -113,9 +93,8 @@ impl LinkEnd {
     pub(crate) fn code(&self) -> &'static str {
         match self {
             Self::Denied(denied) => denied.code(),
-            Self::NoSite => "forbidden",
+            Self::NoEdgeKey => "forbidden",
             Self::NotAtEdge => "not_at_edge",
-            Self::TooOld => "signed_unsupported",
             Self::Draining => "draining",
             Self::Malformed(_) => "malformed",
             Self::Limit(_) => "site_limit",
@@ -124,9 +103,10 @@ impl LinkEnd {
         }
     }
 
-    fn report(&self, site: &str, address: Option<IpAddr>) {
+    fn report(&self, location: &str, address: Option<IpAddr>) {
         if !matches!(self, Self::Closed | Self::Draining) {
-            let cause = format_args!("{site:?} at {}: {self}", address.map(|it| it.to_string()).unwrap_or_default());
+            let cause =
+                format_args!("{location:?} at {}: {self}", address.map(|it| it.to_string()).unwrap_or_default());
             telemetry::refused(self.code(), "link of an edge location refused or ended", &cause);
         }
     }
@@ -135,23 +115,23 @@ impl LinkEnd {
 #[derive(Debug)]
 pub(crate) struct Link {
     pub(super) number: u32,
-    /// The name of the key.
-    pub(crate) site: Arc<str>,
+    /// The name of the edge location, which is that of its key.
+    pub(crate) location: Arc<str>,
     pub(super) address: Option<IpAddr>,
     pub(crate) hello: Hello,
     pub(super) opened_at: Instant,
-    /// Since when it carries updates. The second uplink of an edge node does not.
+    /// Since when it carries updates. Unset for a standby link.
     pub(super) active_since: OnceLock<Instant>,
     /// The last heartbeat, and when it arrived.
-    pub(super) heartbeat: Mutex<Option<(SiteHeartbeat, Instant)>>,
-    /// The clock in the heartbeats.
+    pub(super) heartbeat: Mutex<Option<(EdgeHeartbeat, Instant)>>,
+    /// The clock of the edge node, estimated from its heartbeats.
     pub(super) clock: Mutex<PeerClock>,
-    /// Not set by an edge node of version 0.4.0.
+    /// Unset until the terms of the edge node have arrived.
     heartbeat_interval: OnceLock<Duration>,
     heard_at: Mutex<Instant>,
     pub(super) updates: Arc<Updates>,
     pub(crate) ended: CancellationToken,
-    pub(super) messages: mpsc::Sender<ToSite>,
+    pub(super) messages: mpsc::Sender<FromCore>,
     calls: Arc<Calls>,
 }
 
@@ -160,7 +140,7 @@ impl Link {
         self.heartbeat_interval.get().copied().unwrap_or(HEARTBEAT_INTERVAL)
     }
 
-    /// For how long the edge node must have given this link up.
+    /// How long ago the edge node must have given this link up, going by its silence.
     fn lost_for(&self) -> Option<Duration> {
         self.heard_at.lock().elapsed().checked_sub(silence_max(self.heartbeat_interval()))
     }
@@ -169,19 +149,9 @@ impl Link {
         self.lost_for().is_some()
     }
 
-    fn take_notice(&self, notice: SiteNotice) {
-        match notice {
-            SiteNotice::Terms(heartbeat) => {
-                self.heartbeat_interval.get_or_init(|| heartbeat.clamp(HEARTBEAT_INTERVAL, HEARTBEAT_MAX));
-                self.updates.sender.lock().expect_confirmations();
-            }
-            SiteNotice::Received(bytes) => self.updates.confirm(bytes),
-        }
-    }
-
     /// Waits for room. A link that has ended drops the message.
-    pub(super) async fn send(&self, message: impl Into<ToSite>) {
-        let _ = self.messages.send(message.into()).await;
+    pub(super) async fn send(&self, message: FromCore) {
+        let _ = self.messages.send(message).await;
     }
 
     /// Sends a request that needs no answer.
@@ -193,22 +163,22 @@ impl Link {
     pub(super) async fn ask<R: Request>(&self, request: &R, deadline: Duration) -> Option<R::Answer> {
         let room = tokio::time::timeout(deadline, self.messages.reserve()).await.ok()?.ok()?;
         let answer = self.calls.ask(deadline, |number| {
-            room.send(FromCore::Call(Call { number, is_for_trades: false, body: encode_request(request) }).into());
+            room.send(FromCore::Call(Call { number, is_for_trades: false, body: encode_request(request) }));
             true
         });
         decode_answer::<R>(answer.await.ok()?)
     }
 }
 
-/// What an active link has been told.
+/// What this node has already sent over an active link.
 #[derive(Default)]
-struct Told {
+struct SentSoFar {
     settings: Option<Arc<ActiveSettings>>,
     rules: Option<Rules>,
     symbols: Arc<BTreeSet<Symbol>>,
 }
 
-impl SiteLinks {
+impl EdgeLinks {
     /// Opens a link. Returns the packets for the edge node, and then the reason for the end.
     ///
     /// # Errors
@@ -219,37 +189,31 @@ impl SiteLinks {
         address: Option<IpAddr>,
         mut incoming: impl Stream<Item = Received> + Send + Unpin + 'static,
     ) -> Result<impl Stream<Item = Result<CorePacket, LinkEnd>> + Send + 'static, LinkEnd> {
-        let site = self.site_of(&headers).inspect_err(|end| end.report("", address))?;
+        let location = self.location_of(&headers).inspect_err(|end| end.report("", address))?;
         let health = &self.node.lifecycle.health;
         if !health.is_started() || health.is_draining() {
             return Err(LinkEnd::Draining);
         }
         if !self.node.formation.is_formed() {
             return Err(LinkEnd::Unavailable("the node waits for the other nodes of the core cluster"))
-                .inspect_err(|end| end.report(&site, address));
+                .inspect_err(|end| end.report(&location, address));
         }
-        let permit = self.admit_link(&site).inspect_err(|end| end.report(&site, address))?;
+        let permit = self.admit_link(&location).inspect_err(|end| end.report(&location, address))?;
         let frontend = &self.node.lifecycle.frontend;
         let first =
             frontend.cancelled().run_until_cancelled(tokio::time::timeout(HELLO_TIMEOUT, incoming.next())).await;
-        let is_older = matches!(first, Some(Ok(Some(Ok(Arrival::OlderHello(_))))));
-        let Some(Ok(Some(Ok(
-            Arrival::Message(FromSite::Hello(mut hello)) | Arrival::OlderHello(FromSite::Hello(mut hello)),
-        )))) = first
-        else {
+        let Some(Ok(Some(Ok(Some(FromEdge::Hello(mut hello)))))) = first else {
             return Err(LinkEnd::Malformed("the first message must be a hello"))
-                .inspect_err(|end| end.report(&site, address));
+                .inspect_err(|end| end.report(&location, address));
         };
         for text in [&mut hello.node, &mut hello.release] {
             *text = telemetry::printable(&text.chars().take(NAME_CHARS_MAX).collect::<String>());
         }
-        let older = is_older.then(|| self.node.market.admit_older_edge(&hello.node).ok_or(LinkEnd::TooOld));
-        let older = older.transpose().inspect_err(|end| end.report(&site, address))?;
 
         let (messages, mut waiting) = mpsc::channel(MESSAGES_MAX);
         let link = Arc::new(Link {
             number: self.last_link.fetch_add(1, Relaxed),
-            site,
+            location,
             address,
             updates: Arc::new(Updates::new(hello.interval)),
             hello,
@@ -267,10 +231,11 @@ impl SiteLinks {
         let updates = Arc::clone(&link.updates);
         let messages = stream::poll_fn(move |context| waiting.poll_recv(context)).map(move |it| updates.packets(it));
         let (report_end, end) = oneshot::channel();
-        let (links, ending) = (Arc::clone(self), link.ended.clone().drop_guard());
+        let links = Arc::clone(self);
+        let ending = link.ended.clone().drop_guard();
         frontend.spawn("site link", async move {
             let _permit = permit;
-            let _ = report_end.send(Box::pin(links.run(link, headers, incoming, older)).await);
+            let _ = report_end.send(Box::pin(links.run(link, headers, incoming)).await);
         });
         let end = end.map(|end| end.unwrap_or(LinkEnd::Closed)).shared();
         let packets = stream::select(messages, frames).flat_map(stream::iter).take_until(end.clone());
@@ -280,23 +245,23 @@ impl SiteLinks {
         })))
     }
 
-    fn admit_link(&self, site: &Arc<str>) -> Result<OwnedSemaphorePermit, LinkEnd> {
+    fn admit_link(&self, location: &Arc<str>) -> Result<OwnedSemaphorePermit, LinkEnd> {
         let mut permits = self.link_permits.lock();
-        let permits = permits.entry(Arc::clone(site)).or_insert_with(|| Arc::new(Semaphore::new(LINKS_MAX)));
+        let permits = permits.entry(Arc::clone(location)).or_insert_with(|| Arc::new(Semaphore::new(LINKS_MAX)));
         Arc::clone(permits).try_acquire_owned().map_err(|_| LinkEnd::Limit("the key has 128 links to this node"))
     }
 
-    /// The name of the site whose key a request has, by the present settings.
-    fn site_of(&self, headers: &HeaderMap) -> Result<Arc<str>, LinkEnd> {
+    /// The edge location whose key a request has, by the current settings.
+    fn location_of(&self, headers: &HeaderMap) -> Result<Arc<str>, LinkEnd> {
         let settings = self.devices.settings();
         if settings.is_edge() {
             return Err(LinkEnd::NotAtEdge);
         }
         let denied = |error: AuthError| LinkEnd::Denied(error.into());
         match settings.auth.request(headers, unix_now()).map_err(denied)?.identity() {
-            Identity::ApiKey(name) if settings.extra.site_keys.contains_key(&**name) => Ok(Arc::clone(name)),
+            Identity::ApiKey(name) if settings.config.site_keys.contains_key(&**name) => Ok(Arc::clone(name)),
             Identity::Anonymous => Err(denied(AuthError::Unauthorized { needed: "the API key of an edge location" })),
-            _ => Err(LinkEnd::NoSite),
+            _ => Err(LinkEnd::NoEdgeKey),
         }
     }
 
@@ -305,7 +270,6 @@ impl SiteLinks {
         link: Arc<Link>,
         headers: HeaderMap,
         incoming: impl Stream<Item = Received> + Unpin,
-        older: Option<OlderEdge>,
     ) -> LinkEnd {
         self.links.lock().insert(link.number, Arc::clone(&link));
         let (batches, waiting_batches) = mpsc::channel(BATCHES_MAX);
@@ -319,7 +283,6 @@ impl SiteLinks {
             biased;
             () = self.node.lifecycle.frontend.cancelled().cancelled() => LinkEnd::Draining,
             () = link.ended.cancelled() => LinkEnd::Closed,
-            Some(()) = OptionFuture::from(older.as_ref().map(OlderEdge::excluded)) => LinkEnd::TooOld,
             end = self.watch(&link, &headers) => end,
             end = self.read(&link, &headers, incoming, activated, &calls, &batches) => end,
             end = self.send_heartbeats(&link) => end,
@@ -330,14 +293,15 @@ impl SiteLinks {
         link.ended.cancel();
         link.calls.fail_all();
         self.links.lock().remove(&link.number);
-        end.report(&link.site, link.address);
+        end.report(&link.location, link.address);
         if link.active_since.get().is_some() {
-            tracing::info!(site = &*link.site, edge = link.hello.node, cause = %end, "the link of an edge location has ended");
+            tracing::info!(site = &*link.location, edge = link.hello.node, cause = %end, "the link of an edge location has ended");
         }
         end
     }
 
-    /// Never waits for the line, so that a withdrawn key ends the link of a site that does not read.
+    /// Checks the key and the health of a link. It never waits for the link, so that a revoked key also disconnects an
+    /// edge node that does not read.
     async fn watch(&self, link: &Link, headers: &HeaderMap) -> LinkEnd {
         let mut reloads = self.node.settings.reloads();
         loop {
@@ -354,8 +318,8 @@ impl SiteLinks {
     }
 
     fn check_key(&self, link: &Link, headers: &HeaderMap) -> Result<(), LinkEnd> {
-        let is_same_site = self.site_of(headers)? == link.site;
-        is_same_site.then_some(()).ok_or(LinkEnd::Unavailable("the key has another name now"))
+        let is_same_location = self.location_of(headers)? == link.location;
+        is_same_location.then_some(()).ok_or(LinkEnd::Unavailable("the key has another name now"))
     }
 
     async fn read(
@@ -369,11 +333,12 @@ impl SiteLinks {
     ) -> LinkEnd {
         let mut interest = Interest::new(Arc::clone(self), Arc::clone(link));
         let mut reloads = self.node.settings.reloads();
-        let mut rounds = self.logic.rounds();
+        let mut loads = self.scripts.loads();
         let mut activated = Some(activated);
         let call_bytes = Arc::new(Semaphore::new(CALL_BYTES_MAX));
         loop {
-            // A withdrawn key also loses its topics. The site must see an outage, in which it keeps their values.
+            // A revoked key also loses its topics. The link ends before these refusals are sent, so that the edge node
+            // sees an outage and keeps its values.
             if interest.has_refusals()
                 && let Err(end) = self.check_key(link, headers)
             {
@@ -383,55 +348,55 @@ impl SiteLinks {
             let message = tokio::select! {
                 message = incoming.next() => message,
                 () = interest.work() => continue,
-                Ok(()) = reloads.changed() => { interest.check_rights(); continue }
-                Ok(()) = rounds.changed() => { interest.check_rights(); continue }
+                Ok(()) = reloads.changed() => { interest.check_permissions(); continue }
+                Ok(()) = loads.changed() => { interest.check_permissions(); continue }
             };
             *link.heard_at.lock() = Instant::now();
             let message = match message.unwrap_or(Err(LinkEnd::Closed)) {
-                Ok(Arrival::Message(message) | Arrival::OlderHello(message)) => message,
-                Ok(Arrival::Notice(notice)) => {
-                    link.take_notice(notice);
-                    continue;
-                }
-                Ok(Arrival::Part) => continue,
+                Ok(Some(message)) => message,
+                Ok(None) => continue,
                 Err(end) => return end,
             };
             match message {
-                FromSite::Hello(_) => return LinkEnd::Malformed("a link has only one hello"),
-                FromSite::Heartbeat(heartbeat) => {
+                FromEdge::Hello(_) => return LinkEnd::Malformed("a link has only one hello"),
+                FromEdge::Terms(heartbeat) => {
+                    link.heartbeat_interval.get_or_init(|| heartbeat.clamp(HEARTBEAT_INTERVAL, HEARTBEAT_MAX));
+                }
+                FromEdge::Received(bytes) => link.updates.confirm(bytes),
+                FromEdge::Heartbeat(heartbeat) => {
                     link.clock.lock().note(heartbeat.sent, Instant::now());
                     // The edge node needs the round trip for the ages of its first values.
                     if link.heartbeat.lock().replace((heartbeat, Instant::now())).is_none() {
-                        let _ = link.messages.try_send(FromCore::Heartbeat(self.heartbeat(link)).into());
+                        let _ = link.messages.try_send(FromCore::Heartbeat(self.heartbeat(link)));
                     }
                 }
-                FromSite::Interest(follow, leave) => {
+                FromEdge::Interest(follow, leave) => {
                     if let Some(activated) = activated.take() {
                         link.active_since.get_or_init(Instant::now);
                         let Hello { node: edge, release: version, .. } = &link.hello;
-                        tracing::info!(site = &*link.site, edge, version, "an edge location is linked");
+                        tracing::info!(site = &*link.location, edge, version, "an edge location is linked");
                         let _ = activated.send(());
                     }
                     if let Err(end) = interest.change(follow, &leave) {
                         return end;
                     }
                 }
-                FromSite::Call(call) if !call.is_for_trades && call.body.len() > READ_BYTES_MAX => {
+                FromEdge::Call(call) if !call.is_for_trades && call.body.len() > READ_BYTES_MAX => {
                     return LinkEnd::Limit("a request has more than 256 KiB of queries");
                 }
-                FromSite::Call(call) => {
+                FromEdge::Call(call) => {
                     let room =
                         Arc::clone(&call_bytes).try_acquire_many_owned(call.body.len().try_into().unwrap_or(u32::MAX));
                     if room.ok().is_none_or(|room| calls.try_send((call, room)).is_err()) {
-                        // The request runs into its deadline at the site.
-                        telemetry::refused("site_limit", "request of an edge location dropped", &link.site);
+                        // The request times out at the edge node.
+                        telemetry::refused("site_limit", "request of an edge location dropped", &link.location);
                     }
                 }
-                FromSite::Answer(answer) => link.calls.answered(answer),
-                FromSite::Messages(batch) if batch.messages.len() > BATCH_MAX => {
+                FromEdge::Answer(answer) => link.calls.answered(answer),
+                FromEdge::Messages(batch) if batch.messages.len() > BATCH_MAX => {
                     return LinkEnd::Limit("a batch has too many messages");
                 }
-                FromSite::Messages(batch) => {
+                FromEdge::Messages(batch) => {
                     if batches.try_send(batch).is_err() {
                         return LinkEnd::Limit("too many batches of messages are not confirmed");
                     }
@@ -455,20 +420,22 @@ impl SiteLinks {
         while let Ok(room) = link.messages.reserve().await {
             let heartbeat = self.heartbeat(link);
             let news = |heartbeat: &CoreHeartbeat| (heartbeat.nodes, heartbeat.is_draining);
-            let told = news(&heartbeat);
+            let sent = news(&heartbeat);
             let sent_at = Instant::now();
-            room.send(FromCore::Heartbeat(heartbeat).into());
-            while sent_at.elapsed() < link.heartbeat_interval() && news(&self.heartbeat(link)) == told {
+            room.send(FromCore::Heartbeat(heartbeat));
+            while sent_at.elapsed() < link.heartbeat_interval() && news(&self.heartbeat(link)) == sent {
                 tokio::time::sleep(HEARTBEAT_INTERVAL).await;
             }
         }
         LinkEnd::Closed
     }
 
-    /// The only requests of the mesh that a site can send. Each checks its key.
+    /// Serves the requests of an edge node. It can send only those that are registered here, and each checks the
+    /// permissions of its key.
     async fn answer_calls(&self, link: &Arc<Link>, mut calls: mpsc::Receiver<(Call, OwnedSemaphorePermit)>) -> LinkEnd {
-        let (settings, site) = (self.node.settings.clone(), Arc::clone(&link.site));
-        let may_read: MayRead = Arc::new(move |topic| may_read_ticker(&settings.load(), &site, topic));
+        let settings = self.node.settings.clone();
+        let location = Arc::clone(&link.location);
+        let may_read: MayRead = Arc::new(move |topic| may_read_ticker(&settings.load(), &location, topic));
         let mut handlers = Handlers::default();
         self.node.bars.quotes.serve_site(Arc::clone(&may_read), &mut handlers);
         self.node.bars.serve_site(Arc::clone(&may_read), &mut handlers);
@@ -483,7 +450,7 @@ impl SiteLinks {
             lifecycle.frontend.clone(),
             &mut handlers,
         );
-        let from = NodeId::new(&format!("site {}", link.site), 0);
+        let from = NodeId::new(&format!("site {}", link.location), 0);
         let market = &self.node.market;
         let answer = |(call, room): (Call, OwnedSemaphorePermit)| {
             let may_read = Arc::clone(&may_read);
@@ -515,7 +482,7 @@ impl SiteLinks {
         let mut disconnects = self.node.disconnects.news.subscribe();
         let mut sent_until = self.node.disconnects.position();
         let mut reloads = self.node.settings.reloads();
-        let mut told = Told::default();
+        let mut sent = SentSoFar::default();
         let mut tick = pin!(tokio::time::sleep(Duration::ZERO));
         loop {
             let position = self.node.disconnects.position();
@@ -530,7 +497,7 @@ impl SiteLinks {
                         Ok(disconnect) => link.tell(&disconnect).await,
                         Err(RecvError::Lagged(_)) => {
                             disconnects = disconnects.resubscribe();
-                            // The site ignores the ones that it has already.
+                            // The edge node ignores the ones that it has already.
                             for disconnect in self.node.disconnects.news_after(sent_until) {
                                 link.tell(&disconnect).await;
                             }
@@ -542,34 +509,38 @@ impl SiteLinks {
                 }
             }
             tick.as_mut().reset(tokio::time::Instant::now() + HEARTBEAT_INTERVAL);
-            self.send_changes(link, &mut told).await;
+            self.send_changes(link, &mut sent).await;
         }
     }
 
-    async fn send_changes(&self, link: &Link, told: &mut Told) {
+    async fn send_changes(&self, link: &Link, sent: &mut SentSoFar) {
         let settings = self.devices.settings();
-        let Some(key) = settings.extra.site_keys.get(&*link.site) else { return };
+        let Some(key) = settings.config.site_keys.get(&*link.location) else { return };
         let is_reloaded =
-            told.settings.replace(Arc::clone(&settings)).is_none_or(|before| !Arc::ptr_eq(&before, &settings));
+            sent.settings.replace(Arc::clone(&settings)).is_none_or(|before| !Arc::ptr_eq(&before, &settings));
         if is_reloaded {
             let message_bytes = self.devices.limits.packet_bytes;
-            link.send(ToSite::Limits(SendLimits { devices: key.devices.to_vec(), message_bytes })).await;
+            link.send(FromCore::Limits(SendLimits { devices: key.devices.to_vec(), message_bytes })).await;
         }
-        let rules =
-            is_reloaded.then(|| settings.rules_for(key).encode()).filter(|rules| told.rules.as_ref() != Some(rules));
+        let rules = is_reloaded
+            .then(|| core_rules::encode(&settings.rules_for(key)))
+            .filter(|rules| sent.rules.as_ref() != Some(rules));
         let is_reset = rules.is_some();
         if let Some(rules) = rules {
-            (told.rules, told.symbols) = (Some(rules.clone()), Arc::default());
+            (sent.rules, sent.symbols) = (Some(rules.clone()), Arc::default());
             link.send(FromCore::Rules(rules)).await;
         }
         let symbols = self.symbols();
-        let before = std::mem::replace(&mut told.symbols, Arc::clone(&symbols));
+        let before = std::mem::replace(&mut sent.symbols, Arc::clone(&symbols));
         if Arc::ptr_eq(&before, &symbols) {
             return;
         }
         let readable = |some: &BTreeSet<Symbol>, others| {
             let only_here = some.difference(others);
-            only_here.filter(|symbol| may_read_ticker(&settings, &link.site, &symbol.ticker_topic())).cloned().collect()
+            only_here
+                .filter(|symbol| may_read_ticker(&settings, &link.location, &symbol.ticker_topic()))
+                .cloned()
+                .collect()
         };
         let changes =
             SymbolChanges { is_reset, added: readable(&symbols, &before), removed: readable(&before, &symbols) };

@@ -1,4 +1,4 @@
-//! Publishes the messages from the queue of a site: checked, in order, and once.
+//! Checks the messages from the queue of an edge node, and publishes them once and in order.
 
 use std::{
     ops::Range,
@@ -25,24 +25,28 @@ use tickwire_shared::state::{StateGuard, read_change};
 use tickwire_state::Fold as _;
 use tokio::sync::mpsc;
 
-use super::{Link, LinkEnd, SiteLinks};
-use crate::{metrics::count_site_messages, wire::queued_us_of};
+use super::{EdgeLinks, Link, LinkEnd};
+use crate::metrics::count_forwarded_messages;
 
-/// The messages of one batch. An edge node sends up to 128 KiB.
+/// The most messages in one batch. An edge node sends up to 128 KiB.
 pub(super) const BATCH_MAX: usize = 50_000;
 
-/// The receipts of one site. Each start of its node needs one, and only the last few have unconfirmed messages.
+/// The most receipts of one edge location. Each start of its node needs one, and only the last few have unconfirmed
+/// messages.
 const RECEIPTS_MAX: usize = 32;
 
-/// How long the link waits for a full broker or for the receipt. Then it ends, and the site sends the batch again.
+/// How long the link waits for a full MQTT broker or for the receipt. Then it ends, and the edge node sends the batch
+/// again.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// Slow subscribers delay a portion of messages for at most 4 s. One that takes longer than this is followed by a smaller one.
+/// A batch is published in portions, and slow subscribers can delay each by up to 4 s. If one takes longer than this,
+/// the next is smaller.
 const PORTION_TIME: Duration = Duration::from_secs(2);
 
 const RETRY: Duration = Duration::from_millis(20);
 
-/// The pauses before a message is published again, if another node was full or lost. Subscribers that have it may get it twice.
+/// The pauses before a message is published again, if another node was full or lost. Subscribers that have it may get
+/// it twice.
 const REPEAT_PAUSES: [Duration; 3] = [Duration::from_millis(100), Duration::from_secs(1), Duration::from_secs(4)];
 
 /// A receipt is forgotten when its queue has sent nothing for this long.
@@ -62,9 +66,9 @@ static RECEIPTS: LazyLock<StateConfig> = LazyLock::new(|| StateConfig {
     }],
 });
 
-/// Whether the messages of a topic can go from a site to the core. A message to a user names its sender, which a site could forge. Commands and
-/// their replies take their own way.
-pub(crate) fn may_cross_line(name: &str) -> bool {
+/// Whether an edge node may forward the messages of a topic to the core cluster. A message to a user names its sender,
+/// which an edge node could forge. Commands and their replies travel as requests instead.
+pub(crate) fn may_be_forwarded(name: &str) -> bool {
     match TopicOwner::of(name) {
         Some(TopicOwner::User(_)) => false,
         Some(TopicOwner::Device(_)) => !matches!(name.split('/').nth(1), Some("commands" | "replies")),
@@ -72,7 +76,7 @@ pub(crate) fn may_cross_line(name: &str) -> bool {
     }
 }
 
-/// A receipt, with the condition on which it can be changed.
+/// A receipt, with the version that a compare-and-swap needs.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct Read {
     receipt: Receipt,
@@ -104,11 +108,12 @@ impl ReceiptRecord<'_> {
         self.submit(json).await
     }
 
-    /// Removes the oldest receipts of a site, so that there is room for this one. After a failure, the next new receipt does it.
-    async fn make_room(&self, site: &str) {
+    /// Removes the oldest receipts of an edge location to make room for this one. If that fails, the next new receipt
+    /// tries again.
+    async fn make_room(&self, location: &str) {
         let all = self.state.read(|state| state.log.content().everything()).records;
-        let of_site = all.iter().filter(|(key, record)| key.starts_with(site) && record.is_live());
-        let mut receipts: Vec<_> = of_site.map(|(key, record)| (record.seq, key.to_string())).collect();
+        let of_location = all.iter().filter(|(key, record)| key.starts_with(location) && record.is_live());
+        let mut receipts: Vec<_> = of_location.map(|(key, record)| (record.seq, key.to_string())).collect();
         receipts.sort_unstable();
         let oldest: Vec<_> = receipts.into_iter().rev().skip(RECEIPTS_MAX - 1).map(|(_, key)| key).collect();
         if !oldest.is_empty() {
@@ -121,9 +126,10 @@ impl ReceiptRecord<'_> {
         self.state.topics().submit(self.state.topic(), change, id).wait().await.is_ok()
     }
 
-    /// The positions that this link must publish.
+    /// Claims the receipt. Returns the positions that this link must publish.
     async fn claim(&self, link: &Link, batch: Range<u64>) -> Result<Range<u64>, LinkEnd> {
-        let (began, mut seen) = (Instant::now(), (self.read(), Instant::now()));
+        let began = Instant::now();
+        let mut seen = (self.read(), Instant::now());
         while began.elapsed() < PATIENCE && !link.ended.is_cancelled() {
             let read = self.read();
             if read.seq != seen.0.seq {
@@ -138,12 +144,13 @@ impl ReceiptRecord<'_> {
         Err(LinkEnd::Unavailable("the position of the edge location's queue cannot be changed at the moment"))
     }
 
-    /// If this fails, only a batch that the site sends again is published twice.
+    /// Advances the receipt. If this fails, the only harm is that a batch is published twice if the edge node repeats
+    /// it.
     async fn finish(&self, link: &Link, end: u64, sent_us: i64) {
         let began = Instant::now();
         while began.elapsed() < PATIENCE / 4 {
             let read = self.read();
-            if self.write(&read, read.receipt.finished(link.number, end).with_last_sent(sent_us)).await {
+            if self.write(&read, read.receipt.finished(link.number, end, sent_us)).await {
                 return;
             }
             tokio::time::sleep(RETRY).await;
@@ -151,10 +158,10 @@ impl ReceiptRecord<'_> {
     }
 }
 
-/// A message that the site may send, and the time until it expires.
+/// A message that the edge node may send, and the time until it expires.
 type Checked = (Message, Option<Duration>);
 
-/// How a link continues after its last messages.
+/// What a link remembers from one batch to the next.
 struct Progress {
     /// How many messages are published before their results are awaited.
     portion: usize,
@@ -171,7 +178,8 @@ impl Progress {
         }
     }
 
-    /// When the device has sent the next message, by the clock of this node. The times of a queue rise, whatever the clocks do.
+    /// When the device sent the next message, by the clock of this node. The times of one queue always rise, even if
+    /// the clocks jump.
     fn next_time(&mut self, link: &Link, queued_us: Option<i64>) -> i64 {
         let now_us = Moment::now().unix_us;
         let sent_us = queued_us.map_or(now_us, |at| at.saturating_sub(clock_ahead_us(link)).min(now_us));
@@ -184,7 +192,7 @@ fn clock_ahead_us(link: &Link) -> i64 {
     link.heartbeat.lock().map_or(0, |(heartbeat, _)| heartbeat.clock_ahead_us)
 }
 
-impl SiteLinks {
+impl EdgeLinks {
     /// Ends with the link, but not during a batch.
     pub(super) async fn publish_batches(
         self: Arc<Self>,
@@ -223,23 +231,23 @@ impl SiteLinks {
     ) -> Result<Confirmation, LinkEnd> {
         let Batch { queue, first, messages } = batch;
         let end = first.checked_add(messages.len() as u64).ok_or(LinkEnd::Malformed("a position is too large"))?;
-        // Names of keys have any length, and keys of records do not.
-        let site = format!("{:016x}/", tickwire_broker::fingerprint(&[link.site.as_bytes()]));
-        let record = ReceiptRecord { state, key: format!("{site}{queue:016x}") };
+        // The name is hashed, because it can be longer than the key of a record may be.
+        let location = format!("{:016x}/", tickwire_broker::fingerprint(&[link.location.as_bytes()]));
+        let record = ReceiptRecord { state, key: format!("{location}{queue:016x}") };
         if record.read().epoch.is_none() {
-            record.make_room(&site).await;
+            record.make_room(&location).await;
         }
         let mut confirmation = Confirmation { next: end, ..Confirmation::default() };
         let mut rest = (first..end).zip(messages).peekable();
         while let Some(&(first, _)) = rest.peek() {
             let mut portion: Vec<_> = rest.by_ref().take(progress.portion).collect();
             let positions = record.claim(link, first..first + portion.len() as u64).await?;
-            count_site_messages("repeated", positions.start - first);
+            count_forwarded_messages("repeated", positions.start - first);
             portion.retain(|(position, _)| positions.contains(position));
             if portion.is_empty() {
                 continue;
             }
-            progress.sent_us = progress.sent_us.max(record.read().receipt.last_sent_us());
+            progress.sent_us = progress.sent_us.max(record.read().receipt.sent_us);
             let count = portion.len();
             let began = Instant::now();
             let published = self.publish_all(link, queue, portion.into_iter(), &mut confirmation, progress).await;
@@ -250,7 +258,7 @@ impl SiteLinks {
         Ok(confirmation)
     }
 
-    /// The error is the position of the first message that the broker has not taken.
+    /// The error is the position of the first message that the MQTT broker has not accepted.
     async fn publish_all(
         &self,
         link: &Link,
@@ -262,25 +270,29 @@ impl SiteLinks {
         let mut refuse = |topic: &str, code: &'static str| {
             (confirmation.code, confirmation.topic) = (code.to_owned(), truncated(topic).to_owned());
             confirmation.refused += 1;
-            count_site_messages("refused", 1);
-            let cause = format_args!("{:?} sends on {:?}", &*link.site, truncated(topic));
+            count_forwarded_messages("refused", 1);
+            let cause = format_args!("{:?} sends on {:?}", &*link.location, truncated(topic));
             telemetry::refused(code, "message of an edge location refused", &cause);
         };
-        let (broker, began) = (&self.devices.broker, Instant::now());
+        let broker = &self.devices.broker;
+        let began = Instant::now();
         let publish =
             |(message, expires_in): &Checked, is_repeat| broker.publish_of_site(message.copy(), *expires_in, is_repeat);
         let is_temporary = |refusal| matches!(refusal, Refusal::NodeFull | Refusal::Unreachable | Refusal::Leaving);
         let may_wait = || began.elapsed() < PATIENCE && !link.ended.is_cancelled();
-        let (mut sent, mut results, mut stopped_at) = (Vec::new(), Vec::new(), None);
+        let mut sent = Vec::new();
+        let mut results = Vec::new();
+        let mut stopped_at = None;
         for (position, bytes) in messages {
-            let sent_us = progress.next_time(link, queued_us_of(&bytes));
             let Some(queued) = QueuedMessage::decode(bytes) else {
                 refuse("", "malformed");
                 continue;
             };
+            let sent_us = progress.next_time(link, queued.queued_us);
+
             let checked = match self.check(link, queue, position, &queued) {
                 Ok((_, Some(Duration::ZERO))) => {
-                    count_site_messages("expired", 1);
+                    count_forwarded_messages("expired", 1);
                     continue;
                 }
                 Ok((message, expires_in)) => {
@@ -288,7 +300,7 @@ impl SiteLinks {
                     let message = broker.admit_sent_at(message, sent_us);
                     if is_to_retain && !message.retain {
                         let cause =
-                            format_args!("{:?} has changed since {} took it", truncated(&queued.topic), link.site);
+                            format_args!("{:?} has changed since {} took it", truncated(&queued.topic), link.location);
                         tickwire_runtime::telemetry::refused(
                             "retained_outdated",
                             "a message of an edge location is not retained",
@@ -330,9 +342,9 @@ impl SiteLinks {
         }
         for ((position, (message, _)), result) in sent.iter().zip(results) {
             match result {
-                Ok(_) => count_site_messages("published", 1),
+                Ok(_) => count_forwarded_messages("published", 1),
                 Err(Refusal::Unreachable | Refusal::Leaving) => return Err(*position),
-                // A node that stays full must not stop the site's messages for all the others.
+                // A core node that stays full must not keep the messages of the edge location from all other nodes.
                 Err(_) => refuse(&message.topic, "queue_full"),
             }
         }
@@ -341,24 +353,25 @@ impl SiteLinks {
 
     /// The error is the code of the refusal.
     fn check(&self, link: &Link, queue: u64, position: u64, queued: &QueuedMessage) -> Result<Checked, &'static str> {
-        let (settings, topic) = (self.devices.settings(), &queued.topic);
+        let settings = self.devices.settings();
+        let topic = &queued.topic;
         let is_valid = is_valid_topic(topic) && !has_too_many_levels(topic) && !topic.contains('\0');
         let name = name_of(topic).filter(|name| is_valid && name.len() <= Topic::MAX_BYTES).ok_or("invalid_topic")?;
-        if !may_cross_line(&name) {
+        if !may_be_forwarded(&name) {
             return Err("forbidden");
         }
         let entry =
             settings.mqtt_channel_of(&name).filter(|entry| matches!(entry.rule.kind, ChannelKind::Topic { .. }));
         let gate = settings.entry_gate(entry.ok_or("unmatched_topic")?, &name);
-        gate.authorize(settings.site(&link.site), Action::Send, &name).map_err(|error| error.code())?;
+        gate.authorize(settings.edge_node(&link.location), Action::Send, &name).map_err(|error| error.code())?;
         if topic.len() + queued.payload.len() + queued.properties.len() > self.devices.limits.packet_bytes {
             return Err("message_too_big");
         }
         let position = format!("{queue:016x}-{position}");
-        let properties = with_user_properties(&queued.properties, &[("site", &link.site), ("position", &position)]);
+        let properties = with_user_properties(&queued.properties, &[("site", &link.location), ("position", &position)]);
         let qos = u8::try_from(queued.qos).ok().and_then(Qos::new);
         let (properties, qos) = properties.zip(qos).ok_or("malformed")?;
-        // The site has set the time by its own clock.
+        // The edge node has set the time by its own clock.
         let now_us = Moment::now().unix_us.saturating_add(clock_ahead_us(link));
         let left = |at: i64| Duration::from_micros(at.saturating_sub(now_us).try_into().unwrap_or(0));
         // A copy, because a retained message would keep its whole batch in memory.

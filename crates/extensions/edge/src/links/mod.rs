@@ -1,4 +1,5 @@
-//! The links of edge nodes at a node of the core. A site is a client: all that it sends is checked against its key.
+//! The side of the core cluster: serves the edge nodes that have connected to this node. An edge node is not trusted
+//! like a peer, so all that it sends is checked against the key of its location.
 
 mod devices;
 mod interest;
@@ -18,28 +19,29 @@ use tickwire_access::{permissions::Action, settings::ActiveSettings};
 use tickwire_devices::messages::{Devices, fingerprint_of_symbols};
 use tickwire_market::Symbol;
 use tickwire_node::Node;
-use tickwire_scripts::Logic;
 use tickwire_shared::state::States;
 use tokio::sync::Semaphore;
 
-pub(crate) use self::link::{Arrival, LinkEnd};
-pub(super) use self::{interest::FOLLOWS_MAX, link::Link, messages::may_cross_line};
+pub(crate) use self::link::LinkEnd;
+pub(super) use self::{interest::FOLLOWS_MAX, link::Link, messages::may_be_forwarded};
 use super::EdgeParts;
+use crate::EdgeScripts;
 
 /// For this long, all links use the same list of symbols.
 const SYMBOLS_FRESH: Duration = Duration::from_millis(200);
 
 /// All links of edge nodes to this node.
 #[derive(Debug)]
-pub(crate) struct SiteLinks {
+pub(crate) struct EdgeLinks {
     node: Arc<Node>,
     devices: Arc<Devices>,
     states: Arc<States>,
-    logic: Arc<Logic>,
+    scripts: Arc<dyn EdgeScripts>,
     links: Mutex<BTreeMap<u32, Arc<Link>>>,
-    /// The room for further links, by the name of the key.
+    /// Limits the links of each edge location.
     link_permits: Mutex<BTreeMap<Arc<str>, Arc<Semaphore>>>,
-    /// It begins at random, because the numbers also tell the links of different nodes apart.
+    /// The number of the next link. It begins at random, because receipts also tell the links of different nodes apart
+    /// by it.
     last_link: AtomicU32,
     symbols: Mutex<Option<KnownSymbols>>,
 }
@@ -51,14 +53,14 @@ struct KnownSymbols {
     symbols: Arc<BTreeSet<Symbol>>,
 }
 
-impl SiteLinks {
-    pub(crate) fn new(EdgeParts { node, devices, states, logic }: EdgeParts) -> Arc<Self> {
+impl EdgeLinks {
+    pub(crate) fn new(EdgeParts { node, devices, states, scripts }: EdgeParts) -> Arc<Self> {
         let last_link = AtomicU32::new(fastrand::u32(..));
         let links = Arc::new(Self {
             node,
             devices,
             states,
-            logic,
+            scripts,
             links: Mutex::default(),
             link_permits: Mutex::default(),
             last_link,
@@ -86,7 +88,7 @@ impl SiteLinks {
     }
 }
 
-/// Whether a site may read a ticker, and so its trades, bars and statistics.
-fn may_read_ticker(settings: &ActiveSettings, site: &str, topic: &str) -> bool {
-    settings.authorize(settings.site(site), Action::Read, topic).is_ok()
+/// Whether an edge node may read a ticker, and so its trades, bars and statistics.
+fn may_read_ticker(settings: &ActiveSettings, location: &str, topic: &str) -> bool {
+    settings.authorize(settings.edge_node(location), Action::Read, topic).is_ok()
 }

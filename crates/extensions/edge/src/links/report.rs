@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, fmt::Write as _, sync::atomic::Ordering::Relaxe
 
 use serde_json::{Value, json};
 
-use super::{Link, SiteLinks};
+use super::{EdgeLinks, Link};
 use crate::metrics;
 
 impl Link {
@@ -17,7 +17,7 @@ impl Link {
     }
 }
 
-impl SiteLinks {
+impl EdgeLinks {
     /// One row for each link. Rates are measured for `window`.
     pub(crate) async fn rows(&self, window: Duration) -> Vec<Value> {
         let links: Vec<_> = self.all().into_iter().map(|link| (link.updates.sent(), link)).collect();
@@ -27,7 +27,7 @@ impl SiteLinks {
         let row = |(before, link): &(u64, std::sync::Arc<Link>)| {
             let heartbeat = link.heartbeat.lock().map(|(heartbeat, _)| heartbeat);
             json!({
-                "site": &*link.site,
+                "site": &*link.location,
                 "edge": link.hello.node,
                 "state": link.state(),
                 "round_trip_ms": heartbeat.map(|it| it.round_trip.as_secs_f64() * 1e3),
@@ -44,27 +44,27 @@ impl SiteLinks {
         links.iter().map(row).collect()
     }
 
-    /// Each key of a site has a series, also without a link. That of a removed key ends.
+    /// Each edge location has a series, even without a link. The series ends when its key is removed.
     pub(crate) fn write_prometheus(&self, out: &mut String) {
         let settings = self.devices.settings();
-        let mut sites: BTreeMap<&str, [u64; 3]> =
-            settings.extra.site_keys.keys().map(|site| (&**site, [0; 3])).collect();
+        let mut locations: BTreeMap<&str, [u64; 3]> =
+            settings.config.site_keys.keys().map(|location| (&**location, [0; 3])).collect();
         for link in self.all().iter().filter(|link| link.state() == "active") {
-            let Some([links, waiting, queued]) = sites.get_mut(&*link.site) else { continue };
+            let Some([links, waiting, queued]) = locations.get_mut(&*link.location) else { continue };
             *links += 1;
             *waiting += link.updates.waiting() as u64;
             *queued = queued.saturating_add(link.heartbeat.lock().map_or(0, |(heartbeat, _)| heartbeat.queued));
         }
         let topic_types = [
-            (metrics::SITE_LINKS, "Active links of edge nodes, by site"),
-            (metrics::SITE_WAITING, "Updates that wait for the network link, by site"),
-            (metrics::SITE_QUEUED, "Messages in the queues of linked edge nodes, by site"),
+            (metrics::LOCATION_LINKS, "Active links of edge nodes, by site"),
+            (metrics::LOCATION_WAITING, "Updates that wait for the network link, by site"),
+            (metrics::LOCATION_QUEUED, "Messages in the queues of linked edge nodes, by site"),
         ];
-        for (index, (name, help)) in topic_types.into_iter().enumerate().filter(|_| !sites.is_empty()) {
+        for (index, (name, help)) in topic_types.into_iter().enumerate().filter(|_| !locations.is_empty()) {
             let _ = writeln!(out, "# HELP {name} {help}\n# TYPE {name} gauge");
-            for (site, values) in &sites {
-                let site = site.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
-                let _ = writeln!(out, "{name}{{site=\"{site}\"}} {}", values[index]);
+            for (location, values) in &locations {
+                let location = location.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
+                let _ = writeln!(out, "{name}{{site=\"{location}\"}} {}", values[index]);
             }
         }
     }

@@ -1,4 +1,4 @@
-//! The way of updates and other messages to the line of one link.
+//! Turns the updates and other messages for one link into packets.
 
 use std::{
     sync::{Arc, atomic::AtomicUsize},
@@ -7,23 +7,10 @@ use std::{
 
 use futures_util::{Stream, stream};
 use parking_lot::Mutex;
-use tickwire_edge_rules::{CoreNotice, CorePacket, FrameSender, FromCore, Mark, Next, SendLimits};
+use tickwire_edge_rules::{CorePacket, FrameSender, FromCore, Mark, Next};
 use tickwire_pubsub::{Broadcast, Sink};
 use tickwire_topics::reading::params::MAX_RATE_LONGEST;
 use tokio::sync::Notify;
-
-/// Waits for the line beside the updates.
-#[derive(Debug)]
-pub(super) enum ToSite {
-    Message(FromCore),
-    Limits(SendLimits),
-}
-
-impl From<FromCore> for ToSite {
-    fn from(message: FromCore) -> Self {
-        Self::Message(message)
-    }
-}
 
 /// The updates that wait for one link.
 #[derive(Debug)]
@@ -36,7 +23,7 @@ pub(super) struct Updates {
 impl Sink for Updates {
     fn deliver(&self, batch: &[Arc<Broadcast>]) {
         let mut sender = self.sender.lock();
-        let is_first = batch.iter().fold(false, |is_first, message| sender.outbox.receive(message) | is_first);
+        let is_first = batch.iter().fold(false, |is_first, message| sender.queue.receive(message) | is_first);
         drop(sender);
         if is_first {
             self.changed.notify_one();
@@ -54,7 +41,7 @@ impl Updates {
     }
 
     pub(super) fn waiting(&self) -> usize {
-        self.sender.lock().outbox.waiting()
+        self.sender.lock().queue.waiting()
     }
 
     pub(super) fn sent(&self) -> u64 {
@@ -71,14 +58,10 @@ impl Updates {
     }
 
     /// The packets of a message that leaves now.
-    pub(super) fn packets(&self, message: ToSite) -> Vec<CorePacket> {
-        match message {
-            ToSite::Message(heartbeat @ FromCore::Heartbeat(_)) => {
-                marked(self.sender.lock().mark(Instant::now()), heartbeat)
-            }
-            ToSite::Message(message) => message.into_packets(),
-            ToSite::Limits(limits) => vec![CoreNotice::Limits(limits).into_packet()],
-        }
+    pub(super) fn packets(&self, message: FromCore) -> Vec<CorePacket> {
+        let is_heartbeat = matches!(message, FromCore::Heartbeat(_));
+        let mark = is_heartbeat.then(|| self.sender.lock().mark(Instant::now()));
+        marked(mark, message)
     }
 
     /// This is polled only when the connection can send more.
@@ -99,9 +82,5 @@ impl Updates {
 }
 
 fn marked(mark: Option<Mark>, message: FromCore) -> Vec<CorePacket> {
-    let mut packets = message.into_packets();
-    if let Some(mark) = mark {
-        packets.insert(0, CoreNotice::Mark(mark).into_packet());
-    }
-    packets
+    mark.map(FromCore::Mark).into_iter().chain([message]).flat_map(FromCore::into_packets).collect()
 }

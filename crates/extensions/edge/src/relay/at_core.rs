@@ -1,4 +1,4 @@
-//! Holds topics open for one link, and sends their messages.
+//! The side of the core node: keeps relayed topics open for one link, and sends their messages.
 
 use std::{
     future::{poll_fn, ready},
@@ -23,13 +23,13 @@ use tokio_util::sync::DropGuard;
 use super::wire::{FirstValue, LeaveTopic, OpenTopic, TopicMessages};
 use crate::links::Link;
 
-/// The relayed topics of one link. Each is a stream of this node.
+/// The most relayed topics of one link. Each counts as a stream of this node.
 const TOPICS_MAX: usize = 10_000;
 
 /// The size from which a further message begins a new batch.
 const BATCH_BYTES: usize = 64 << 10;
 
-/// Resolves when the core follows a topic, or with the code of its refusal.
+/// Resolves when this node has subscribed to a topic, or with the code of its refusal.
 type Following = Shared<oneshot::Receiver<Result<(), &'static str>>>;
 
 pub(crate) struct Relay {
@@ -42,7 +42,7 @@ pub(crate) struct Relay {
 }
 
 impl Relay {
-    /// Answers the requests of a site until its link ends.
+    /// Answers the requests of an edge node until its link ends.
     pub(crate) fn serve(
         link: Arc<Link>,
         settings: SettingsHandle,
@@ -61,15 +61,15 @@ impl Relay {
 
     fn permit(&self, name: &str) -> Result<ReadPermit, &'static str> {
         let settings = self.settings.load();
-        let site = settings.site(&self.link.site);
+        let location = settings.edge_node(&self.link.location);
         let permit = match name.strip_prefix(INTERNAL_PREFIX) {
-            Some(name) => self.streams.catalog.permit_topic_type(&settings, site, name),
-            None => self.streams.catalog.permit(&settings, site, name),
+            Some(name) => self.streams.catalog.permit_topic_type(&settings, location, name),
+            None => self.streams.catalog.permit(&settings, location, name),
         };
         permit.map_err(|error| error.code())
     }
 
-    /// Notes the topic at once, because the next request can leave it.
+    /// Registers the topic before the future runs, because the next request may already leave it.
     fn open(self: &Arc<Self>, request: OpenTopic) -> impl Future<Output = Result<FirstValue, String>> + Send + use<> {
         let OpenTopic { id, name, form, limit, since } = request;
         let followed = self.permit(&name).and_then(|permit| Ok((self.follow(id, &name, &permit)?, permit)));
@@ -78,15 +78,15 @@ impl Relay {
             let (following, permit) = followed?;
             let params = ReadParams { since, ..permit.params_with(limit).map_err(|_| "invalid_params")? };
             following.await.unwrap_or(Err("busy"))?;
-            let Opened { first, floor, .. } =
+            let Opened { first, position, .. } =
                 permit.read(&settings, form, params).await.map_err(|error| error.code())?;
-            Ok(FirstValue { first, floor })
+            Ok(FirstValue { first, position })
         };
-        let site = Arc::clone(&self.link.site);
+        let location = Arc::clone(&self.link.location);
         async move {
             read.await.map_err(|code: &'static str| {
                 let cause = format_args!(
-                    "{site:?} asks for {:?}",
+                    "{location:?} asks for {:?}",
                     telemetry::truncated(name.trim_start_matches(INTERNAL_PREFIX))
                 );
                 telemetry::refused(code, "topic of an edge location refused", &cause);
@@ -133,7 +133,7 @@ impl Relay {
                 polled = poll_fn(|context| stream.poll_next(context, &mut taken)) => polled,
             };
             if let Err(end) = polled {
-                tracing::debug!(site = &*self.link.site, cause = end.as_str(), "a relayed topic has ended");
+                tracing::debug!(site = &*self.link.location, cause = end.as_str(), "a relayed topic has ended");
                 break;
             }
         }
@@ -147,7 +147,7 @@ impl Relay {
         Ok(stream)
     }
 
-    /// Waits for the line. In the meantime, the stream merges updates.
+    /// Waits for the link. In the meantime, the stream conflates updates.
     async fn send(&self, id: u64, taken: Vec<Delivery>) {
         let mut taken = taken.into_iter().peekable();
         while taken.peek().is_some() {

@@ -1,4 +1,4 @@
-//! The relayed topics of a site, with their readers. Pure.
+//! The relayed topics of an edge node, with their readers. Pure.
 
 use std::{
     collections::VecDeque,
@@ -13,7 +13,7 @@ use slab::Slab;
 use tickwire_pubsub::{Broadcast, Epoch, Payload, Role, Stamp, Topic};
 use tickwire_topics::reading::{Interrupt, TopicType, Updates};
 
-/// The time between a stale view and the interruption of its readers, which would discard a view that is still on its way.
+/// How long readers get to receive a stale view. Interrupting them earlier would discard it.
 const NOTICE_TIME: Duration = Duration::from_millis(250);
 
 #[derive(Default)]
@@ -30,12 +30,12 @@ struct Relayed {
     topic: Topic,
     topic_type: Arc<dyn TopicType>,
     readers: Slab<Interrupt>,
-    /// The newest value, if the topic type has views.
+    /// The newest value, if each message of the topic is a whole view.
     view: Bytes,
     view_stamp: Option<Stamp>,
 }
 
-/// How readers learn that the core no longer sends their topic.
+/// How readers learn that the core cluster no longer sends their topic.
 pub(super) enum EndNotice {
     Stale(Arc<Broadcast>),
     Interrupt(Vec<Interrupt>),
@@ -120,7 +120,8 @@ impl RelayedTopics {
     }
 }
 
-/// Each node of the core can have epochs of its own, but the stamps of a topic must never go back. A new link brings a higher id.
+/// Translates a stream position of the core cluster into one of this edge node. Each core node can have its own epochs,
+/// but positions must never go back. So the epoch begins with the id of the topic, which is higher on each new link.
 pub(super) fn local_stamp(id: u64, Stamp { epoch, seq }: Stamp) -> Stamp {
     Stamp { epoch: Epoch { clock: id, incarnation: epoch.clock, node: epoch.incarnation }, seq }
 }

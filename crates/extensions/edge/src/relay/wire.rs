@@ -13,14 +13,14 @@ use tickwire_pubsub::{
 };
 use tickwire_topics::reading::Form;
 
-/// By their numbers on the wire.
+/// The index of each form is its number in protobuf.
 const FORMS: [Form; 5] = [Form::Reply, Form::Stream, Form::Observation, Form::Retained, Form::Value];
 
-/// Asks the core for the first value of a topic, and for its later messages.
+/// Asks the core cluster for the first value of a topic, and for its later messages.
 #[derive(Debug)]
 pub struct OpenTopic {
     pub(super) id: u64,
-    /// After the internal prefix, it means a topic type, even if an entry of the core owns the name.
+    /// With the internal prefix, it names a built-in topic even if a channel rule of the core cluster matches the name.
     pub(super) name: Topic,
     pub(super) form: Form,
     pub(super) limit: Option<u64>,
@@ -30,10 +30,11 @@ pub struct OpenTopic {
 #[derive(Debug)]
 pub struct FirstValue {
     pub(super) first: Option<Bytes>,
-    pub(super) floor: Option<Stamp>,
+    /// The stream position up to which the first value contains the messages of the topic.
+    pub(super) position: Option<Stamp>,
 }
 
-/// The site needs no more messages of the topic with this id.
+/// The edge node needs no more messages of the topic with this id.
 #[derive(Debug)]
 pub struct LeaveTopic(pub(super) u64);
 
@@ -62,7 +63,7 @@ impl TopicMessages {
     pub(super) fn push(&mut self, Delivery { message, n }: &Delivery) -> usize {
         let payload = message.merged_payload(*n).unwrap_or_else(|| message.payload.clone());
         let (class, more) = match message.class {
-            // Only the topic type at the core can merge such messages.
+            // Only the topic type at the core node knows how to conflate such messages.
             _ if message.merges.is_some() => (pb::Class::Lossless, 0),
             Class::Lossless => (pb::Class::Lossless, 0),
             Class::Latest(Role::Update) => (pb::Class::Update, n.saturating_sub(1)),
@@ -131,9 +132,11 @@ impl Request for OpenTopic {
 
     fn encode_answer(answer: &Self::Answer, body: &mut BytesMut) {
         let opened = match answer {
-            Ok(FirstValue { first, floor }) => {
-                pb::ServerTopicOpened { first: first.clone(), floor: floor.map(stamp_to_wire), refusal: String::new() }
-            }
+            Ok(FirstValue { first, position }) => pb::ServerTopicOpened {
+                first: first.clone(),
+                floor: position.map(stamp_to_wire),
+                refusal: String::new(),
+            },
             Err(code) => pb::ServerTopicOpened { first: None, floor: None, refusal: code.clone() },
         };
         write_message(&opened, body);
@@ -141,8 +144,8 @@ impl Request for OpenTopic {
 
     fn decode_answer(body: Bytes) -> Option<Self::Answer> {
         let pb::ServerTopicOpened { first, floor, refusal } = pb::ServerTopicOpened::decode(body).ok()?;
-        let floor = floor.as_ref().map(stamp_from_wire).transpose().ok()?;
-        Some(if refusal.is_empty() { Ok(FirstValue { first, floor }) } else { Err(refusal) })
+        let position = floor.as_ref().map(stamp_from_wire).transpose().ok()?;
+        Some(if refusal.is_empty() { Ok(FirstValue { first, position }) } else { Err(refusal) })
     }
 }
 

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use tickwire_faults::mutated;
-use tickwire_market::{Halt, JoinSnapshot, Moment, Resume, Since, State, Status, add_halt, status_json};
+use tickwire_market::{Halt, JoinSnapshot, Moment, Resume, Since, State, Status, status_json};
 use tickwire_pubsub::{Broadcast, Payload, Role, Stamp, Topic, json::append_members};
 
 use crate::{EdgeMutation, Frame};
@@ -40,7 +40,7 @@ impl Events {
         Arc::new(message)
     }
 
-    /// A message that the edge node writes itself.
+    /// A message that the edge node creates itself.
     fn own(&self, topic: &Topic, role: Role, stamp: Stamp, json: Bytes, now: Moment) -> Arc<Broadcast> {
         let payload = Payload::Json(json);
         self.message(topic, Frame { id: 0, role, stamp, covers: 1, age: Duration::ZERO, payload }, now)
@@ -53,37 +53,39 @@ fn before(now: Instant, age: Duration) -> Instant {
 
 #[derive(Debug, Default)]
 pub(super) struct Ticker {
-    /// `None` until the core has answered.
+    /// `None` until the core cluster has answered.
     stamp: Option<Stamp>,
     value: Option<Value>,
-    /// The last updates of the epoch without gaps, the oldest first.
-    ring: VecDeque<Kept>,
-    /// Whether the core takes the value for live.
+    /// The latest updates of the epoch, without gaps and oldest first, for clients that resume.
+    replay_buffer: VecDeque<Kept>,
+    /// Whether the core cluster considers the value live.
     is_live_at_core: bool,
     pub(super) halt: Option<Arc<Halt>>,
     /// Whether clients need the status with the value, because the halt has changed or an update has arrived during it.
     is_halt_due: bool,
-    /// Whether a status has ended a halt. A plain one replaces it with the next update, so that conflation cannot deliver its older value last.
+    /// Whether the last status ended a halt. That status carries a value, so the next update is followed by a status
+    /// without one. Otherwise, conflation could deliver the older value last.
     has_just_resumed: bool,
-    /// The stamp of the status or snapshot that reported the state.
+    /// The stream position of the status or snapshot that reported the state.
     status_stamp: Stamp,
-    /// Whether the present link has sent this position.
+    /// Whether the active link has confirmed that the value is current.
     is_confirmed: bool,
     awaits_snapshot: bool,
-    /// The status that clients have got.
+    /// The last status that was sent to clients.
     shown: Option<Status>,
-    /// Whether they have got `stale` because of the line.
-    is_line_shown: bool,
-    /// Whether the line is too far behind.
+    /// Whether that status is `stale` because the link is down or late.
+    is_link_problem_shown: bool,
+    /// Whether the link is too far behind.
     is_late: bool,
-    /// The position of a core that has lost the value. Clients keep theirs until it has a new one.
+    /// The stream position at which the core cluster reported no value, after losing it. Clients keep their value until
+    /// the core cluster has a new one.
     empty_at: Option<Stamp>,
 }
 
 #[derive(Debug)]
 struct Value {
     json: Bytes,
-    /// An age and not a time, because it can be longer than this machine has run.
+    /// The age at `received_at`. An `Instant` could not express it, because it can exceed the uptime of this machine.
     age: Duration,
     received_at: Instant,
 }
@@ -98,7 +100,7 @@ struct Kept {
 
 /// The payload of a snapshot or a status.
 #[derive(Deserialize)]
-struct Shown<'a> {
+struct CoreReport<'a> {
     #[serde(borrow)]
     quote: Option<&'a RawValue>,
     #[serde(alias = "state")]
@@ -155,8 +157,8 @@ impl Ticker {
                 self.begin_epoch(topic, start, None, events, now, out);
             }
             self.is_confirmed |= !is_older;
-            // Some clients take each update for live, so the status follows it again.
-            self.is_line_shown &= !self.is_late;
+            // Some clients treat every update as live, so the status `stale` is repeated after it.
+            self.is_link_problem_shown &= !self.is_late;
             let stamp = frame.stamp;
             self.update(topic, frame, events, now, out);
             if std::mem::take(&mut self.has_just_resumed) && self.halt.is_none() {
@@ -164,7 +166,7 @@ impl Ticker {
             }
             return self.show_status(topic, events, now, out);
         }
-        let Ok(shown) = serde_json::from_slice::<Shown<'_>>(frame.payload.bytes()) else { return };
+        let Ok(shown) = serde_json::from_slice::<CoreReport<'_>>(frame.payload.bytes()) else { return };
         let is_first = frame.role == Role::Snapshot && std::mem::take(&mut self.awaits_snapshot);
         // During a handover, updates of the new owner can overtake the last status of the old one.
         let is_newest_status = frame.role == Role::Status && frame.stamp >= self.status_stamp;
@@ -181,7 +183,8 @@ impl Ticker {
         if frame.role == Role::Snapshot {
             let is_lost = !is_older && shown.quote.is_none() && self.may_be_lost(frame.stamp, is_first);
             self.empty_at = is_lost.then_some(frame.stamp);
-            // The node of this link is behind the one before, for example in a split of the core.
+            // An older snapshot means that this core node is behind the previous one, for example in a network
+            // partition.
             self.is_confirmed = !is_lost && (!is_older || mutated(EdgeMutation::OlderValueLive));
             if !is_older && !is_lost {
                 self.start(topic, &frame, &shown, events, now, out);
@@ -190,7 +193,8 @@ impl Ticker {
         self.show_status(topic, events, now, out);
     }
 
-    /// Whether a snapshot without a value may come from a restart of the core. A link or a process that has had the value reports a removal.
+    /// Whether a snapshot without a value may be due to a restart of the core cluster. If the same link or the same
+    /// process has had the value, the symbol was really removed.
     fn may_be_lost(&self, empty: Stamp, is_first: bool) -> bool {
         let process = |stamp: Stamp| (stamp.epoch.node, stamp.epoch.incarnation);
         self.has_value()
@@ -205,24 +209,31 @@ impl Ticker {
         }
         let last = self.stamp.replace(frame.stamp).filter(|last| last.epoch == frame.stamp.epoch);
         let step = last.map(|last| frame.stamp.seq - last.seq);
-        // The first of the merged updates can be in the snapshot.
+        // The snapshot may already have contained the first of the conflated updates.
         let covers = step.and_then(|step| u32::try_from(step).ok()).map_or(frame.covers, |step| step.min(frame.covers));
         if step != Some(covers.into()) {
-            self.ring.clear();
+            self.replay_buffer.clear();
         }
-        let (json, received_at) = (frame.payload.bytes(), now.instant);
-        self.ring.push_back(Kept { seq: frame.stamp.seq, covers: covers.into(), json: json.clone(), received_at });
+        let json = frame.payload.bytes();
+        let received_at = now.instant;
+        self.replay_buffer.push_back(Kept {
+            seq: frame.stamp.seq,
+            covers: covers.into(),
+            json: json.clone(),
+            received_at,
+        });
         self.value = Some(Value { json: json.clone(), age: frame.age, received_at });
         self.is_halt_due |= self.halt.is_some();
         out.push(events.message(topic, Frame { covers, ..frame }, now));
     }
 
-    /// Takes a snapshot that is not older than the value. In the same epoch, clients get one update for all that they have missed.
+    /// Takes a snapshot that is not older than the value. In the same epoch, clients get one update for all that they
+    /// have missed.
     fn start(
         &mut self,
         topic: &Topic,
         frame: &Frame,
-        shown: &Shown<'_>,
+        shown: &CoreReport<'_>,
         events: &Events,
         now: Moment,
         out: &mut Vec<Arc<Broadcast>>,
@@ -234,7 +245,8 @@ impl Ticker {
             (Some(0), json) if json.is_some() == self.value.is_some() => {}
             (Some(missed @ 1..), Some(json)) => {
                 let covers = if mutated(EdgeMutation::GapUnexplained) { 1 } else { missed };
-                let (covers, payload) = (u32::try_from(covers).unwrap_or(u32::MAX), Payload::Json(json));
+                let covers = u32::try_from(covers).unwrap_or(u32::MAX);
+                let payload = Payload::Json(json);
                 self.update(topic, Frame { role: Role::Update, covers, age, payload, ..*frame }, events, now, out);
             }
             (_, json) => {
@@ -255,11 +267,11 @@ impl Ticker {
     ) {
         self.stamp = Some(stamp);
         self.value = value;
-        self.ring.clear();
-        // Without a status, no client has joined yet.
+        self.replay_buffer.clear();
+        // If no status was sent, no client has joined yet.
         if self.shown.is_some() {
             let snapshot = self.newest(stamp, self.status(now), now);
-            out.push(events.own(topic, Role::Snapshot, stamp, add_halt(snapshot.to_json(), self.halt.as_deref()), now));
+            out.push(events.own(topic, Role::Snapshot, stamp, snapshot.to_json(), now));
         }
     }
 
@@ -274,11 +286,11 @@ impl Ticker {
     fn show_status(&mut self, topic: &Topic, events: &Events, now: Moment, out: &mut Vec<Arc<Broadcast>>) {
         let Some(stamp) = self.stamp else { return };
         let status = self.status(now);
-        let is_line = !self.is_confirmed || self.is_late;
-        let has_line_changed = std::mem::replace(&mut self.is_line_shown, is_line) != is_line;
+        let has_link_problem = !self.is_confirmed || self.is_late;
+        let has_link_changed = std::mem::replace(&mut self.is_link_problem_shown, has_link_problem) != has_link_problem;
         let is_halt_due = std::mem::take(&mut self.is_halt_due);
-        // Devices get only values, so they need the value again with its mark.
-        let value = self.value.as_ref().filter(|_| has_line_changed || is_halt_due);
+        // Devices receive only values, so they need the value again, marked with the new status.
+        let value = self.value.as_ref().filter(|_| has_link_changed || is_halt_due);
         if self.shown.replace(status).is_some_and(|shown| shown != status || value.is_some() || is_halt_due) {
             let json = status_json(status, value.map(|value| &*value.json), self.halt.as_deref());
             out.push(events.own(topic, Role::Status, stamp, json, now));
@@ -292,32 +304,32 @@ impl Ticker {
 
     /// Keeps at most this many updates.
     pub(super) fn keep(&mut self, updates: usize) {
-        self.ring.drain(..self.ring.len().saturating_sub(updates));
+        self.replay_buffer.drain(..self.replay_buffer.len().saturating_sub(updates));
     }
 
     pub(super) fn expire(&mut self, now: Instant, age: Duration) {
-        while self.ring.pop_front_if(|kept| now.saturating_duration_since(kept.received_at) > age).is_some() {}
-        if self.ring.len() < self.ring.capacity() / 4 {
-            self.ring.shrink_to(2 * self.ring.len());
+        while self.replay_buffer.pop_front_if(|kept| now.saturating_duration_since(kept.received_at) > age).is_some() {}
+        if self.replay_buffer.len() < self.replay_buffer.capacity() / 4 {
+            self.replay_buffer.shrink_to(2 * self.replay_buffer.len());
         }
     }
 
-    /// Whether a client may have seen a newer value at the core. The name of an epoch does not tell its order.
+    /// Whether a client may have seen a newer value in the core cluster. The name of an epoch does not tell its order.
     pub(super) fn may_be_behind(&self, since: &Since) -> bool {
         self.stamp.is_none_or(|stamp| since.epoch() != stamp.epoch.tag().as_str() || since.seq() > stamp.seq)
     }
 
-    /// The answer to a join. `None` until the core has answered.
+    /// The response to a join. `None` until the core cluster has answered.
     pub(super) fn snapshot(
         &self,
         since: Option<&Since>,
-        is_merged: bool,
+        conflates: bool,
         resume_max: usize,
         now: Moment,
     ) -> Option<JoinSnapshot> {
         let stamp = self.stamp?;
         let mut snapshot = self.newest(stamp, self.status(now), now);
-        match since.map(|since| self.missed(stamp, since, is_merged, resume_max)) {
+        match since.map(|since| self.missed(stamp, since, conflates, resume_max)) {
             Some(Ok(missed)) => (snapshot.resume, snapshot.missed) = (Resume::Recovered, missed),
             Some(Err(reason)) => snapshot.resume = reason,
             None => {}
@@ -335,32 +347,33 @@ impl Ticker {
             missed: Vec::new(),
             status,
             age: self.age(now),
+            halt: self.halt.clone(),
         }
     }
 
-    /// The answer to a join before the core has answered. The client gets a snapshot as soon as there is one.
+    /// The response to a join before the core cluster has answered. The client gets a snapshot as soon as there is one.
     pub(super) fn without_value(&mut self, now: Moment) -> JoinSnapshot {
         let status = self.status(now);
         self.shown = Some(status);
         JoinSnapshot { floor: None, resume: Resume::OwnerUnreachable, ..self.newest(Stamp::default(), status, now) }
     }
 
-    fn missed(&self, stamp: Stamp, since: &Since, is_merged: bool, resume_max: usize) -> Result<Vec<Bytes>, Resume> {
+    fn missed(&self, stamp: Stamp, since: &Since, conflates: bool, resume_max: usize) -> Result<Vec<Bytes>, Resume> {
         if since.epoch() != stamp.epoch.tag().as_str() {
             return Err(Resume::OtherEpoch);
         }
         if stamp.seq.checked_sub(since.seq()).ok_or(Resume::Ahead)? == 0 {
             return Ok(Vec::new());
         }
-        if self.ring.front().is_none_or(|oldest| oldest.seq.saturating_sub(oldest.covers) > since.seq()) {
+        if self.replay_buffer.front().is_none_or(|oldest| oldest.seq.saturating_sub(oldest.covers) > since.seq()) {
             return Err(Resume::RingExceeded);
         }
-        let first = self.ring.partition_point(|kept| kept.seq <= since.seq());
-        if self.ring.len() - first > resume_max {
+        let first = self.replay_buffer.partition_point(|kept| kept.seq <= since.seq());
+        if self.replay_buffer.len() - first > resume_max {
             return Err(Resume::TooMany);
         }
         let mut last = since.seq();
-        let missed = self.ring.range(if is_merged { self.ring.len() - 1 } else { first }..);
+        let missed = self.replay_buffer.range(if conflates { self.replay_buffer.len() - 1 } else { first }..);
         Ok(missed.map(|kept| with_n(&kept.json, kept.seq - std::mem::replace(&mut last, kept.seq))).collect())
     }
 }
@@ -383,7 +396,8 @@ mod tests {
         let (mut ticker, topic) = (Ticker::default(), Topic::new("ticker:A").unwrap());
         let now = Moment { instant: Instant::now(), unix_us: 0 };
         let mut state_after = |role, seq, json: &'static str| {
-            let (stamp, payload) = (Stamp { seq, ..Stamp::default() }, Payload::Json(json.into()));
+            let stamp = Stamp { seq, ..Stamp::default() };
+            let payload = Payload::Json(json.into());
             let frame = Frame { id: 0, role, stamp, covers: 1, age: Duration::ZERO, payload };
             ticker.receive(&topic, frame, &Events::default(), now, &mut Vec::new());
             ticker.status(now).state

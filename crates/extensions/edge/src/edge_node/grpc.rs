@@ -1,16 +1,17 @@
-//! One link of an edge node: a call of the core's gRPC service.
+//! One link to a core node, which is a call of its gRPC method `Uplink`.
 
 use std::{error::Error, time::Duration};
 
 use futures_util::{StreamExt as _, stream};
 use hyper_util::client::legacy::connect::HttpConnector;
-use tickwire_config::edge::EdgeConfig;
-use tickwire_edge_rules::{CoreNotice, FromCore, Parts, SitePacket};
+use tickwire_edge_rules::{EdgePacket, FromCore, Parts};
 use tickwire_proto::mesh::v1::edge_client::EdgeClient;
 use tickwire_runtime::grpc_client::tls_config;
 use tokio::sync::mpsc;
 use tonic::{Code, Request, Status, transport::Endpoint};
 use tower::ServiceExt as _;
+
+use crate::settings::EdgeConfig;
 
 /// Over a satellite, TCP, TLS and the first message take a second each.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -22,7 +23,6 @@ pub(super) enum LinkEvent {
     Connected,
     /// `None` for a part of a message.
     Received(Option<FromCore>),
-    Notice(CoreNotice),
     Ended(Failure),
 }
 
@@ -30,7 +30,7 @@ pub(super) enum LinkEvent {
 #[derive(Debug)]
 pub(super) struct Failure {
     pub(super) cause: String,
-    /// Whether the core has refused the key.
+    /// Whether the core cluster has refused the key.
     pub(super) is_refusal: bool,
 }
 
@@ -51,7 +51,7 @@ impl From<String> for Failure {
 impl From<Status> for Failure {
     fn from(status: Status) -> Self {
         let cause = match status.code() {
-            Code::Unimplemented => "no core that knows edge nodes; name its listen.grpc, and upgrade it first",
+            Code::Unimplemented => "this port does not accept edge nodes; name the core cluster's listen.grpc",
             _ => status.message(),
         };
         let is_refusal = matches!(status.code(), Code::Unauthenticated | Code::PermissionDenied);
@@ -59,11 +59,11 @@ impl From<Status> for Failure {
     }
 }
 
-/// Dials an address, and reports the link's events with its number until it ends.
+/// Connects to an address, and reports the events of the link under its number until it ends.
 pub(super) async fn run(
     config: EdgeConfig,
     (link, address): (u64, usize),
-    outgoing: mpsc::Receiver<SitePacket>,
+    outgoing: mpsc::Receiver<EdgePacket>,
     events: mpsc::Sender<(u64, LinkEvent)>,
 ) {
     let url = config.core[address].clone();
@@ -74,10 +74,7 @@ pub(super) async fn run(
         let mut incoming = opened.map_err(|_| Failure::from("no answer".to_owned()))??;
         let mut parts = Parts::default();
         while let Some(packet) = incoming.message().await? {
-            let event = match CoreNotice::of(&packet) {
-                Some(notice) => LinkEvent::Notice(notice),
-                None => LinkEvent::Received(parts.read(packet).map_err(|error| Failure::of(&error))?),
-            };
+            let event = LinkEvent::Received(parts.read(packet).map_err(|error| Failure::of(&error))?);
             if events.send((link, event)).await.is_err() {
                 break;
             }
@@ -109,7 +106,7 @@ fn hint(cause: &str) -> &'static str {
 async fn open(
     config: EdgeConfig,
     url: &str,
-    mut outgoing: mpsc::Receiver<SitePacket>,
+    mut outgoing: mpsc::Receiver<EdgePacket>,
     on_connect: impl Fn() + Clone + Send + 'static,
 ) -> Result<tonic::Streaming<tickwire_edge_rules::CorePacket>, Failure> {
     let url = url.to_owned();
@@ -131,7 +128,7 @@ async fn open(
     });
     let channel = endpoint.connect_with_connector(connector).await.map_err(|error| Failure::of(&error))?;
     let packets = stream::poll_fn(move |context| outgoing.poll_recv(context));
-    let mut request = Request::new(packets.flat_map(|packet| stream::iter(Parts::of_site(packet))));
+    let mut request = Request::new(packets.flat_map(|packet| stream::iter(Parts::of_edge(packet))));
     let bearer = format!("Bearer {key}").parse().map_err(|_| "edge.key_file has more than one line".to_owned())?;
     request.metadata_mut().insert("authorization", bearer);
     Ok(EdgeClient::new(channel).uplink(request).await?.into_inner())

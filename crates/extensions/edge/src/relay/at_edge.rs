@@ -1,4 +1,4 @@
-//! Opens topics at the core, and publishes their messages to the readers of this edge node.
+//! The side of the edge node: opens topics in the core cluster, and publishes their messages to the local readers.
 
 use std::{
     sync::Arc,
@@ -22,17 +22,17 @@ use crate::EdgeNode;
 
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A topic type whose topics the core opens.
+/// A topic type whose topics the edge node reads from the core cluster.
 #[derive(Debug)]
-pub struct RelayedTopicType {
-    pub topic_type: Arc<dyn TopicType>,
-    pub site: Arc<EdgeNode>,
+struct RelayedTopicType {
+    topic_type: Arc<dyn TopicType>,
+    edge: Arc<EdgeNode>,
 }
 
-/// One reader. The last one leaves the topic at the core.
+/// One reader. The last one leaves the topic in the core cluster.
 #[derive(Debug)]
 struct ReaderGuard {
-    site: Arc<EdgeNode>,
+    edge: Arc<EdgeNode>,
     id: u64,
     key: usize,
 }
@@ -56,20 +56,20 @@ impl TopicType for RelayedTopicType {
             Err(error) => return Answer::Ready(Err(error)),
         };
         let has_views = self.updates() == Updates::Views;
-        let (id, key) = self.site.relayed.lock().add_reader(permit.topic(), &self.topic_type, new_interrupt());
-        let guard = ReaderGuard { site: Arc::clone(&self.site), id, key };
+        let (id, key) = self.edge.relayed.lock().add_reader(permit.topic(), &self.topic_type, new_interrupt());
+        let guard = ReaderGuard { edge: Arc::clone(&self.edge), id, key };
         let name = permit.name().clone();
         let limit = params.limit.map(|limit| limit as u64);
-        let answer = self.site.ask(&OpenTopic { id, name: at_core, form, limit, since: params.since }, OPEN_TIMEOUT);
+        let answer = self.edge.ask(&OpenTopic { id, name: at_core, form, limit, since: params.since }, OPEN_TIMEOUT);
         Answer::Waiting(Box::pin(async move {
-            let FirstValue { first, floor } = first_value(&name, answer.await)?;
-            let floor = floor.map(|floor| local_stamp(id, floor));
+            let FirstValue { first, position } = first_value(&name, answer.await)?;
+            let position = position.map(|position| local_stamp(id, position));
             if let Some(view) = first.as_ref().filter(|_| has_views) {
-                let mut topics = guard.site.relayed.lock();
+                let mut topics = guard.edge.relayed.lock();
                 topics.topic(id).ok_or_else(|| no_answer(&name))?;
-                topics.note_value(id, floor, view);
+                topics.note_value(id, position, view);
             }
-            Ok(Opened { first, floor, status: None, hold: Some(Box::new(guard)) })
+            Ok(Opened { first, position, status: None, lease: Some(Box::new(guard)) })
         }))
     }
 
@@ -79,10 +79,6 @@ impl TopicType for RelayedTopicType {
 
     fn to_protobuf(&self, name: &str, event: Option<&str>, json: &Bytes) -> Option<GrpcMessage> {
         self.topic_type.to_protobuf(name, event, json)
-    }
-
-    fn to_grpc_response(&self, name: &str, event: Option<&str>, json: &Bytes) -> Option<Bytes> {
-        self.topic_type.to_grpc_response(name, event, json)
     }
 }
 
@@ -94,8 +90,6 @@ fn first_value(name: &Topic, answer: Result<Result<FirstValue, String>, CallErro
     let code = match answer {
         Ok(Ok(value)) => return Ok(value),
         Ok(Err(code)) => code,
-        // The core has version 0.4.0.
-        Err(CallError::NotUnderstood) => return Err(ReadError::NotAtEdge { topic: name.to_string() }),
         Err(_) => return Err(no_answer(name)),
     };
     let cause = format!("the core cluster responds with {code:?}");
@@ -119,13 +113,21 @@ impl RelayedTopicType {
 }
 
 impl EdgeNode {
+    /// Makes a topic type read its topics from the core cluster, unless the edge node keeps copies of them.
+    pub fn relay(self: &Arc<Self>, topic_type: Arc<dyn TopicType>) -> Arc<dyn TopicType> {
+        if topic_type.has_copies_at_sites() {
+            return topic_type;
+        }
+        Arc::new(RelayedTopicType { topic_type, edge: Arc::clone(self) })
+    }
+
     /// Returns the messages for the readers.
     pub(crate) fn receive_relayed(&self, messages: TopicMessages) -> Vec<Arc<Broadcast>> {
         let id = messages.id();
         let mut topics = self.relayed.lock();
         let Some(topic) = topics.topic(id).filter(|_| !messages.has_ended()) else {
             drop(topics);
-            // A full link may have dropped an earlier request to leave.
+            // An earlier request to leave the topic may have been dropped because the link was full.
             self.end_relayed(id);
             return Vec::new();
         };
@@ -137,13 +139,14 @@ impl EdgeNode {
         messages.into_broadcasts(&topic).map(stamped).collect()
     }
 
-    /// The active link has ended.
+    /// Ends all relayed topics, because the active link has ended.
     pub(crate) fn interrupt_relayed(&self) {
         let ids = self.relayed.lock().ids_where(|_| true);
         ids.into_iter().for_each(|id| self.end_relayed(id));
     }
 
-    /// Ends the views while the active link is too far behind. Otherwise it lets the readers of ended views open them again.
+    /// While the active link is too far behind, this ends the topics with views, such as order books. Afterwards, it
+    /// lets their readers open them again.
     pub(crate) fn check_relayed(&self, is_late: bool) {
         if is_late {
             let ids = self.relayed.lock().ids_where(|topic_type| topic_type.updates() == Updates::Views);
@@ -166,8 +169,8 @@ impl EdgeNode {
 
 impl Drop for ReaderGuard {
     fn drop(&mut self) {
-        if self.site.relayed.lock().remove_reader(self.id, self.key) {
-            self.site.tell(&LeaveTopic(self.id));
+        if self.edge.relayed.lock().remove_reader(self.id, self.key) {
+            self.edge.tell(&LeaveTopic(self.id));
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Answers the market of an edge node from the mirror, and notes which topics the core must be asked for.
+//! Answers the market of an edge node from the mirror, and notes which topics the core cluster must be asked for.
 
 use std::{
     collections::BTreeSet,
@@ -21,11 +21,11 @@ use super::EdgeNode;
 #[derive(Debug)]
 pub(super) struct Followed {
     pub(super) mirror: Mirror,
-    /// The numbers of the topics that the core has not been asked for yet.
+    /// The numbers of the topics that the core cluster has not been asked for yet.
     pub(super) unsent: BTreeSet<u64>,
     /// The topics whose snapshot joins wait for. Removing an entry wakes them.
     pub(super) awaited: HashMap<u64, (CancellationToken, DropGuard)>,
-    /// The symbols of the core that the site may read.
+    /// The symbols of the core cluster that the edge node may read.
     pub(super) symbols: BTreeSet<Symbol>,
 }
 
@@ -37,10 +37,11 @@ impl Followed {
 
 type Joined = Result<JoinSnapshot, JoinRefusal>;
 
-/// A join that waits for a snapshot from the core.
+/// A join that waits for a snapshot from the core cluster.
 struct Asked {
     answered: CancellationToken,
-    /// Whether the request left before the client came. Then its answer can be older than the client's value.
+    /// Whether the snapshot was requested before this client joined. It can then be older than the value that the
+    /// client has.
     is_earlier: bool,
 }
 
@@ -61,7 +62,8 @@ impl EdgeNode {
 
     fn try_join(&self, request: &JoinRequest, may_ask: bool) -> Result<Joined, Asked> {
         let JoinRequest { symbol, since, merge_missed } = request;
-        let (topic, now) = (symbol.ticker_topic(), Moment::now());
+        let topic = symbol.ticker_topic();
+        let now = Moment::now();
         let mut followed = self.followed.lock();
         let id = self.follow_topic(&mut followed, &topic).filter(|_| may_ask && followed.mirror.is_linked());
         match (followed.mirror.look_up(&topic, since.as_ref(), *merge_missed, now), id) {
@@ -104,7 +106,7 @@ impl Upstream for EdgeNode {
     }
 
     fn round_trip(&self) -> Duration {
-        self.line.lock().round_trip
+        self.link_status.lock().round_trip
     }
 
     fn join(&self, request: JoinRequest) -> Answer<Joined> {
@@ -112,8 +114,8 @@ impl Upstream for EdgeNode {
             Ok(joined) => return Answer::Ready(joined),
             Err(asked) => asked,
         };
-        let site = self.this.upgrade().expect("the caller has a reference");
-        Answer::Waiting(Box::pin(async move { site.join_after(request, asked).await }))
+        let edge = self.this.upgrade().expect("the caller has a reference");
+        Answer::Waiting(Box::pin(async move { edge.join_after(request, asked).await }))
     }
 
     fn follow(&self, topic: &Topic) {

@@ -1,4 +1,4 @@
-//! Chooses the messages of a site that go to the core.
+//! Chooses the messages that the edge node forwards to the core cluster.
 
 use std::{sync::Arc, time::Duration};
 
@@ -14,9 +14,9 @@ use tickwire_runtime::{telemetry, telemetry::truncated};
 use tokio::sync::watch;
 
 use super::queue::DiskQueue;
-use crate::{links::may_cross_line, metrics, wire::with_origin};
+use crate::{links::may_be_forwarded, metrics};
 
-/// The core takes messages of up to 4 MiB, and a batch can have others before this one.
+/// The core cluster takes messages of up to 4 MiB, and a batch can have others before this one.
 const MESSAGE_BYTES_MAX: usize = 3 << 20;
 
 #[derive(Debug)]
@@ -29,12 +29,12 @@ pub(super) struct Outgoing {
 }
 
 impl Outgoing {
-    /// Whether a message with so many bytes in its topic, properties and payload can never reach the core.
+    /// Whether a message with so many bytes in its topic, properties and payload can never reach the core cluster.
     fn is_too_large(&self, bytes: usize) -> bool {
         bytes > MESSAGE_BYTES_MAX || self.limits.borrow().as_ref().is_some_and(|limits| bytes > limits.message_bytes)
     }
 
-    /// The list of the site's key because of which the core would refuse a topic.
+    /// The list of the location's key that does not allow a topic, so that the core cluster would refuse it.
     fn excluding_list(&self, name: &str) -> Option<&'static str> {
         if self.rules.borrow().as_ref().is_some_and(|rules| !is_listed(&rules.publish, name)) {
             return Some("publish");
@@ -46,7 +46,7 @@ impl Outgoing {
 
 impl CoreQueue for Outgoing {
     fn wants(&self, message: &Message) -> Result<bool, Refusal> {
-        let Some(name) = name_of(&message.topic).filter(|name| may_cross_line(name)) else { return Ok(false) };
+        let Some(name) = name_of(&message.topic).filter(|name| may_be_forwarded(name)) else { return Ok(false) };
         let is_chosen = match &self.chosen {
             Some(chosen) => is_listed(chosen, &name),
             None => is_listed(&self.rules.borrow().as_ref().ok_or(Refusal::NodeFull)?.publish, &name),
@@ -87,8 +87,10 @@ impl CoreQueue for Outgoing {
             qos: message.qos as u32,
             retain: message.retain,
             expires_us: expires_in.map(|left| Moment::now().after(left).unix_us),
+            run: Some(queue.run),
+            queued_us: Some(Moment::now().unix_us),
         };
         metrics::count_messages("queued", 1);
-        queue.append(&with_origin(queued.encode(), queue.run, Moment::now().unix_us))
+        queue.append(&queued.encode())
     }
 }

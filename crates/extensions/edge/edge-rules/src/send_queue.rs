@@ -1,4 +1,4 @@
-//! The messages that wait at the core for one link.
+//! The send queue of one link, at the core node.
 
 use std::{
     collections::VecDeque,
@@ -8,32 +8,32 @@ use std::{
 
 use hashbrown::HashMap;
 use tickwire_faults::mutated;
-use tickwire_market::{JoinSnapshot, WithHalt};
+use tickwire_market::JoinSnapshot;
 use tickwire_pubsub::{Broadcast, Class, Payload, Role, Topic};
 
 use crate::{EdgeMutation, Frame};
 
-/// With more waiting messages, the line is too slow for each update, so newer ones replace older ones.
-const UNMERGED_MAX: usize = 20_000;
+/// If more messages wait, the link is too slow for every update, and updates are conflated.
+const UNCONFLATED_MAX: usize = 20_000;
 
-/// The most messages that can wait for one topic although they are merged.
-const MERGED_MAX: usize = 64;
+/// Even with conflation, several messages of a topic can wait. This is the most for each topic.
+const CONFLATED_MAX: usize = 64;
 
-/// Messages wait that cannot be merged. The link must end.
+/// Too many messages wait that cannot be conflated. The link must end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the edge node does not read its messages")]
 pub struct Overflow;
 
 /// The waiting messages of the topics that an edge node follows.
 #[derive(Debug)]
-pub struct Outbox {
+pub struct SendQueue {
     interval: Duration,
     topics: HashMap<Topic, Followed>,
     /// The topics whose messages are due, in turn, each with the time since which they are.
     round: VecDeque<(Topic, Instant)>,
     /// The other topics with waiting messages, which form the next round.
     changed: VecDeque<(Topic, Instant)>,
-    /// The topics for which a client waits.
+    /// The topics with a requested snapshot. They come first, because a client waits for each.
     answered: VecDeque<Topic>,
     waiting: usize,
     not_before: Option<Instant>,
@@ -50,7 +50,7 @@ struct Followed {
     messages: VecDeque<(Arc<Broadcast>, u32)>,
 }
 
-impl Outbox {
+impl SendQueue {
     /// Sends at most one update of a symbol in each `interval`. With zero, it sends each one.
     #[must_use]
     pub fn new(interval: Duration) -> Self {
@@ -66,7 +66,8 @@ impl Outbox {
         }
     }
 
-    /// Collects the messages of a topic. With `needs_snapshot`, they wait for the [answer](Self::answer). Call this before the snapshot is taken.
+    /// Collects the messages of a topic. With `needs_snapshot`, they wait for the [answer](Self::answer). Call this
+    /// before the snapshot is taken.
     pub fn follow(&mut self, id: u64, topic: &Topic, needs_snapshot: bool) {
         self.leave(topic);
         let followed = Followed { id, is_started: !needs_snapshot, is_changed: false, messages: VecDeque::new() };
@@ -80,13 +81,9 @@ impl Outbox {
 
     /// Adds the snapshot that the edge node has asked for. It does not wait for the interval.
     pub fn answer(&mut self, id: u64, topic: &Topic, snapshot: &JoinSnapshot, now: Instant) {
-        self.answer_with_halt(id, topic, &snapshot.clone().into(), now);
-    }
-
-    /// The same for a symbol that may be halted.
-    pub fn answer_with_halt(&mut self, id: u64, topic: &Topic, snapshot: &WithHalt<JoinSnapshot>, now: Instant) {
         let Some(followed) = self.topics.get_mut(topic).filter(|followed| followed.id == id) else { return };
-        let (payload, stamp) = (Payload::Json(snapshot.to_json()), snapshot.floor.unwrap_or_default());
+        let payload = Payload::Json(snapshot.to_json());
+        let stamp = snapshot.floor.unwrap_or_default();
         let message = (Arc::new(Broadcast::latest(topic.clone(), "".into(), payload, Role::Snapshot, stamp, now)), 1);
         match std::mem::replace(&mut followed.is_started, true) {
             true => followed.messages.push_back(message),
@@ -96,23 +93,23 @@ impl Outbox {
             self.changed.push_back((topic.clone(), now));
         }
         self.waiting += 1;
-        // The lists keep the names of topics that have ended.
+        // The lists can still name topics that have ended, so their lengths are limited too.
         let waiting = self.waiting.max(self.answered.len()).max(self.changed.len());
-        self.has_overflowed |= waiting > UNMERGED_MAX + MERGED_MAX * self.topics.len();
+        self.has_overflowed |= waiting > UNCONFLATED_MAX + CONFLATED_MAX * self.topics.len();
         self.answered.push_back(topic.clone());
     }
 
-    /// Takes a message. Returns whether it is the first one that waits, so that the reader must be woken.
+    /// Queues a message. Returns whether nothing else was waiting, so that the sender must be woken.
     pub fn receive(&mut self, message: &Arc<Broadcast>) -> bool {
-        let limit = UNMERGED_MAX + MERGED_MAX * self.topics.len();
+        let limit = UNCONFLATED_MAX + CONFLATED_MAX * self.topics.len();
         let Some(followed) = self.topics.get_mut(&message.topic).filter(|_| message.class != Class::Lossless) else {
             return false;
         };
         let before = followed.messages.len();
-        // The edge node fetches trades that it has not got.
-        let is_merged =
-            self.waiting >= UNMERGED_MAX || (!self.interval.is_zero() && matches!(message.payload, Payload::Json(_)));
-        let is_replaced = is_merged && followed.replace_last(message, message.covers);
+        // Even trades may be replaced when the queue is full, because the edge node fetches those that it has missed.
+        let conflates = self.waiting >= UNCONFLATED_MAX
+            || (!self.interval.is_zero() && matches!(message.payload, Payload::Json(_)));
+        let is_replaced = conflates && followed.replace_last(message, message.covers);
         self.waiting -= before - followed.messages.len();
         if !is_replaced {
             if self.waiting < limit {
@@ -128,16 +125,6 @@ impl Outbox {
         self.changed.push_back((message.topic.clone(), message.accepted_at));
         self.has_overflowed |= self.changed.len() > limit;
         self.changed.len() == 1
-    }
-
-    /// Takes the frames that are due. Returns when the others are.
-    ///
-    /// # Errors
-    /// If messages were dropped.
-    pub fn take(&mut self, now: Instant, into: &mut Vec<Frame>) -> Result<Option<Instant>, Overflow> {
-        self.check()?;
-        into.extend(std::iter::from_fn(|| self.next_frame(now, Duration::MAX)));
-        Ok(self.due())
     }
 
     pub(crate) fn check(&self) -> Result<(), Overflow> {
@@ -156,7 +143,7 @@ impl Outbox {
         since.map_or(Duration::ZERO, |since| now.saturating_duration_since(since))
     }
 
-    /// The next frame that is due. The updates of a topic that has been due for longer than `patience` are merged.
+    /// The next frame that is due. The updates of a topic that has been due for longer than `patience` are conflated.
     pub(crate) fn next_frame(&mut self, now: Instant, patience: Duration) -> Option<Frame> {
         let frame = self.next_answer(now).or_else(|| self.next_in_turn(now, patience))?;
         self.waiting -= 1;
@@ -183,15 +170,15 @@ impl Outbox {
             }
             let (topic, since) = self.round.pop_front()?;
             let Some(followed) = self.topics.get_mut(&topic) else { continue };
-            if now.saturating_duration_since(since) > patience && !mutated(EdgeMutation::WaitingUnmerged) {
-                self.waiting -= followed.merge();
+            if now.saturating_duration_since(since) > patience && !mutated(EdgeMutation::WaitingNotConflated) {
+                self.waiting -= followed.conflate();
             }
             let frame = followed.take(now);
             followed.is_changed = frame.is_some() && !followed.messages.is_empty();
             if followed.is_changed {
                 self.round.push_front((topic, since));
             } else {
-                followed.messages.shrink_to(MERGED_MAX);
+                followed.messages.shrink_to(CONFLATED_MAX);
             }
             if frame.is_some() {
                 return frame;
@@ -207,7 +194,7 @@ impl Outbox {
 }
 
 impl Followed {
-    /// Lets a message stand for the last one too, if it can.
+    /// Replaces the last waiting message with this one, if the two can be conflated.
     fn replace_last(&mut self, message: &Arc<Broadcast>, covers: u32) -> bool {
         if message.class == Class::Latest(Role::Update) && self.ends_with_repeated_status() {
             self.messages.pop_back();
@@ -217,12 +204,12 @@ impl Followed {
         let is_replaced = last.class == message.class && epoch(last) == epoch(message) && last.stamp <= message.stamp;
         if is_replaced {
             *last = Arc::clone(message);
-            *earlier = if mutated(EdgeMutation::MergedUncounted) { covers } else { earlier.saturating_add(covers) };
+            *earlier = if mutated(EdgeMutation::ConflatedUncounted) { covers } else { earlier.saturating_add(covers) };
         }
         is_replaced
     }
 
-    /// The status `stale` follows each late update, and must not keep these updates from being merged.
+    /// The status `stale` follows each late update, and must not keep these updates from being conflated.
     fn ends_with_repeated_status(&self) -> bool {
         let mut last = self.messages.iter().rev().map(|(message, _)| &**message);
         last.next().is_some_and(Broadcast::is_stale_status)
@@ -231,7 +218,7 @@ impl Followed {
     }
 
     /// Returns the number of messages that were replaced.
-    fn merge(&mut self) -> usize {
+    fn conflate(&mut self) -> usize {
         let before = self.messages.len();
         for (message, covers) in std::mem::take(&mut self.messages) {
             if !self.replace_last(&message, covers) {
@@ -260,41 +247,47 @@ mod tests {
 
     use super::*;
 
-    #[test]
-    fn late_updates_are_merged_although_a_status_follows_each_one() {
-        let topic = Topic::new("ticker:A").unwrap();
-        let now = Instant::now();
-        let mut outbox = Outbox::new(Duration::from_secs(1));
-        outbox.follow(1, &topic, false);
-        for (role, seq) in (1..=100).flat_map(|seq| [(Role::Update, seq), (Role::Status, seq)]) {
-            let payload = Payload::Json(r#"{"state":"stale"}"#.into());
-            let stamp = Stamp { seq, ..Stamp::default() };
-            outbox.receive(&Arc::new(Broadcast::latest(topic.clone(), "".into(), payload, role, stamp, now)));
-        }
-        let mut frames = Vec::new();
-        outbox.take(now, &mut frames).unwrap();
-        let sent = Vec::from_iter(frames.iter().map(|frame| (frame.role, frame.covers)));
-        assert_eq!(sent, [(Role::Update, 1), (Role::Status, 1), (Role::Update, 99), (Role::Status, 1)]);
-        assert_eq!(outbox.waiting(), 0);
+    /// Takes all frames that are due.
+    fn take(queue: &mut SendQueue, now: Instant) -> Vec<Frame> {
+        assert_eq!(queue.check(), Ok(()));
+        std::iter::from_fn(|| queue.next_frame(now, Duration::MAX)).collect()
     }
 
     #[test]
-    fn slow_line_gets_merged_updates_and_a_dead_one_ends() {
-        let (topic, now) = (Topic::new("ticker:A").unwrap(), Instant::now());
+    fn late_updates_are_conflated_although_a_status_follows_each_one() {
+        let topic = Topic::new("ticker:A").unwrap();
+        let now = Instant::now();
+        let mut queue = SendQueue::new(Duration::from_secs(1));
+        queue.follow(1, &topic, false);
+        for (role, seq) in (1..=100).flat_map(|seq| [(Role::Update, seq), (Role::Status, seq)]) {
+            let payload = Payload::Json(r#"{"state":"stale"}"#.into());
+            let stamp = Stamp { seq, ..Stamp::default() };
+            queue.receive(&Arc::new(Broadcast::latest(topic.clone(), "".into(), payload, role, stamp, now)));
+        }
+        let frames = take(&mut queue, now);
+        let sent = Vec::from_iter(frames.iter().map(|frame| (frame.role, frame.covers)));
+        assert_eq!(sent, [(Role::Update, 1), (Role::Status, 1), (Role::Update, 99), (Role::Status, 1)]);
+        assert_eq!(queue.waiting(), 0);
+    }
+
+    #[test]
+    fn slow_link_gets_conflated_updates_and_a_dead_one_ends() {
+        let topic = Topic::new("ticker:A").unwrap();
+        let now = Instant::now();
         let message = |role, seq| {
             let stamp = Stamp { seq, ..Stamp::default() };
             Arc::new(Broadcast::latest(topic.clone(), "".into(), Payload::empty(), role, stamp, now))
         };
-        let mut outbox = Outbox::new(Duration::ZERO);
-        outbox.follow(1, &topic, false);
-        (1..=50_000).for_each(|seq| _ = outbox.receive(&message(Role::Update, seq)));
-        let mut frames = Vec::new();
-        assert_eq!(outbox.take(now, &mut frames), Ok(None));
-        assert_eq!((frames.len(), frames.iter().map(|frame| frame.covers).sum()), (UNMERGED_MAX, 50_000));
+        let mut queue = SendQueue::new(Duration::ZERO);
+        queue.follow(1, &topic, false);
+        (1..=50_000).for_each(|seq| _ = queue.receive(&message(Role::Update, seq)));
+        let frames = take(&mut queue, now);
+        assert_eq!(queue.due(), None);
+        assert_eq!((frames.len(), frames.iter().map(|frame| frame.covers).sum()), (UNCONFLATED_MAX, 50_000));
         for seq in 50_001..70_000 {
-            outbox.receive(&message(Role::Update, seq));
-            outbox.receive(&message(Role::Status, seq));
+            queue.receive(&message(Role::Update, seq));
+            queue.receive(&message(Role::Status, seq));
         }
-        assert_eq!(outbox.take(now, &mut frames), Err(Overflow));
+        assert_eq!(queue.check(), Err(Overflow));
     }
 }

@@ -1,7 +1,8 @@
-//! The messages that wait for the core, in segments on disk like those of the tick log.
+//! The messages that wait for the core cluster, in segments on disk like those of the tick log.
 //!
-//! A record is a message after its length in four bytes, little-endian. The file `confirmed` has the position before which the core needs nothing. It
-//! is not synced: after a crash, the core gets some messages again and drops them.
+//! A record is a length in four bytes, little-endian, followed by the message. The file `confirmed` has the position up
+//! to which the core cluster has confirmed them. It is not synced, because after a crash the core cluster drops the
+//! duplicates.
 
 use std::{
     collections::VecDeque,
@@ -15,7 +16,7 @@ use std::{
 use bytes::{Buf as _, Bytes};
 use futures_util::future::BoxFuture;
 use parking_lot::{Condvar, Mutex};
-use tickwire_edge_rules::{Batch, FromSite, SitePacket, queue_of};
+use tickwire_edge_rules::{Batch, EdgePacket, FromEdge, QueuedMessage, queue_of};
 use tickwire_runtime::telemetry;
 use tickwire_store::{
     SizeLimit,
@@ -23,15 +24,15 @@ use tickwire_store::{
 };
 use tokio::sync::{mpsc, watch};
 
-use crate::{metrics, wire::run_of};
+use crate::metrics;
 
 /// A block or a batch of this size gets no further message.
 const BATCH_BYTES: usize = 64 << 10;
 
-/// The batches that are on their way. More would delay the requests of clients on a slow line.
+/// The most unconfirmed batches. More would delay the requests of clients on a slow link.
 const WINDOW: usize = 4;
 
-/// The messages that may wait for the disk.
+/// The most bytes that may wait to be written.
 const UNSAVED_BYTES_MAX: usize = 16 << 20;
 
 /// How often confirmed segments are removed, and the pause after a failure.
@@ -41,9 +42,10 @@ const CONFIRMED: &str = "confirmed";
 
 #[derive(Debug)]
 pub(super) struct DiskQueue {
-    folder: PathBuf,
+    directory: PathBuf,
     id: u64,
-    /// Random for each start. A restored folder uses positions again, so the core knows a message by its run and its position.
+    /// A random id for each start of the node. A restored data directory uses positions again, so the core cluster
+    /// identifies a message by its run and its position.
     pub(super) run: u64,
     limit: SizeLimit,
     drops_oldest: bool,
@@ -57,10 +59,10 @@ pub(super) struct DiskQueue {
 #[derive(Debug, Default)]
 struct State {
     unsaved: Vec<Block>,
-    /// Also the blocks that are being written.
+    /// This includes the blocks that are being written.
     unsaved_bytes: usize,
     disk_bytes: u64,
-    /// What the limit and the disk allowed at the last look.
+    /// The size that `edge.queue_bytes` and the free disk space allowed at the last check.
     bytes_max: u64,
     /// The positions of the oldest waiting message, and of the next new one.
     first: u64,
@@ -71,14 +73,14 @@ struct State {
 
 impl DiskQueue {
     /// Opens or creates the queue, and starts the thread that writes it. Blocks.
-    pub(super) fn open(folder: &Path, limit: SizeLimit, drops_oldest: bool) -> io::Result<Arc<Self>> {
+    pub(super) fn open(directory: &Path, limit: SizeLimit, drops_oldest: bool) -> io::Result<Arc<Self>> {
         let retention = Retention { age: Duration::MAX, bytes: limit };
-        let (mut writer, _) = SegmentWriter::open(folder, retention).map_err(io::Error::other)?;
-        let confirmed = fs::read_to_string(folder.join(CONFIRMED)).ok().and_then(|text| text.trim().parse().ok());
-        let (first, next) =
-            (confirmed.unwrap_or(0).clamp(writer.first_at_open(), writer.end()), writer.next_position());
+        let (mut writer, _) = SegmentWriter::open(directory, retention).map_err(io::Error::other)?;
+        let confirmed = fs::read_to_string(directory.join(CONFIRMED)).ok().and_then(|text| text.trim().parse().ok());
+        let first = confirmed.unwrap_or(0).clamp(writer.first_at_open(), writer.end());
+        let next = writer.next_position();
         let queue = Arc::new(Self {
-            folder: folder.to_owned(),
+            directory: directory.to_owned(),
             id: writer.id(),
             run: fastrand::u64(1..),
             limit,
@@ -95,7 +97,7 @@ impl DiskQueue {
         Ok(queue)
     }
 
-    /// The number of messages that the core has not confirmed.
+    /// The number of messages that the core cluster has not confirmed.
     pub(super) fn waiting(&self) -> u64 {
         let state = self.state.lock();
         state.next - state.first
@@ -133,7 +135,8 @@ impl DiskQueue {
         state.unsaved_bytes += 4 + message.len();
         state.next += 1;
         self.changed.notify_one();
-        let (end, mut synced) = (state.next, self.synced.subscribe());
+        let end = state.next;
+        let mut synced = self.synced.subscribe();
         Box::pin(async move {
             if synced.wait_for(|synced| *synced >= end).await.is_err() {
                 // The node ends, and the publisher must get no acknowledgement.
@@ -169,16 +172,19 @@ impl DiskQueue {
         }
     }
 
-    /// The thread. Messages that arrive during a sync share the next one.
+    /// The loop of the writing thread. Messages that arrive during a sync share the next one.
     fn write(&self, mut writer: SegmentWriter) {
-        let (mut blocks, mut noted, mut noted_at) = (Vec::new(), None, Instant::now());
+        let mut blocks = Vec::new();
+        let mut noted = None;
+        let mut noted_at = Instant::now();
         loop {
             let mut state = self.state.lock();
             if state.unsaved.is_empty() && !state.is_closed {
                 self.changed.wait_for(&mut state, UPKEEP);
             }
             blocks.append(&mut state.unsaved);
-            let (first, is_closed) = (state.first, state.is_closed);
+            let first = state.first;
+            let is_closed = state.is_closed;
             let needs_room = state.disk_bytes > self.limit.bytes();
             drop(state);
 
@@ -223,7 +229,7 @@ impl DiskQueue {
     fn remove_old(&self, writer: &mut SegmentWriter, first: u64) -> Result<(), LogError> {
         writer.remove_before(first)?;
         let removal = Removal { needed: Some(first), keeps_excess: !self.drops_oldest, is_disk_full: false };
-        let retained = removal.apply(writer, SystemTime::now())?;
+        let retained = writer.remove_old(removal, SystemTime::now())?;
 
         let mut state = self.state.lock();
         state.disk_bytes = retained.bytes;
@@ -231,17 +237,19 @@ impl DiskQueue {
         drop(state);
         self.drop_before(retained.first, "the queue has reached edge.queue_bytes, or fills the disk");
 
-        let (path, new) = (self.folder.join(CONFIRMED), self.folder.join(CONFIRMED).with_extension("new"));
+        let path = self.directory.join(CONFIRMED);
+        let new = self.directory.join(CONFIRMED).with_extension("new");
         // Without this file, a restart only repeats more messages.
         let _ = fs::write(&new, first.to_string()).and_then(|()| fs::rename(&new, &path));
         Ok(())
     }
 
-    /// One batch for each run.
+    /// Groups messages into batches, so that each batch has those of one run of the node.
     fn batches(&self, first: u64, messages: Vec<Bytes>) -> Vec<Batch> {
         let mut batches = Vec::<Batch>::new();
         for (message, position) in messages.into_iter().zip(first..) {
-            let queue = queue_of(run_of(&message), self.id);
+            let run = QueuedMessage::decode(message.clone()).and_then(|queued| queued.run);
+            let queue = queue_of(run, self.id);
             match batches.last_mut().filter(|batch| batch.queue == queue) {
                 Some(batch) => batch.messages.push(message),
                 None => batches.push(Batch { queue, first: position, messages: vec![message] }),
@@ -250,10 +258,13 @@ impl DiskQueue {
         batches
     }
 
-    /// Sends all waiting messages and later ones over a link. `confirmed` has the position that the core has confirmed on it.
-    pub(super) async fn send(self: Arc<Self>, link: mpsc::Sender<SitePacket>, mut confirmed: watch::Receiver<u64>) {
-        let (mut synced, mut next, mut in_flight) = (self.synced.subscribe(), 0, VecDeque::new());
-        let reader = Arc::new(Mutex::new(BlockReader::new(&self.folder, self.id)));
+    /// Sends all waiting messages and later ones over a link. `confirmed` has the position that the core cluster has
+    /// confirmed on it.
+    pub(super) async fn send(self: Arc<Self>, link: mpsc::Sender<EdgePacket>, mut confirmed: watch::Receiver<u64>) {
+        let mut synced = self.synced.subscribe();
+        let mut next = 0;
+        let mut in_flight = VecDeque::new();
+        let reader = Arc::new(Mutex::new(BlockReader::new(&self.directory, self.id)));
         loop {
             next = self.state.lock().first.max(next);
             let Ok(end) = synced.wait_for(|end| *end > next).await.map(|end| *end) else { return };
@@ -264,7 +275,7 @@ impl DiskQueue {
                     for batch in self.batches(next, messages) {
                         next += batch.messages.len() as u64;
                         in_flight.push_back(next);
-                        if link.send(FromSite::Messages(batch).into_packet()).await.is_err() {
+                        if link.send(FromEdge::Messages(batch).into_packet()).await.is_err() {
                             return;
                         }
                         if let Some(oldest) = (in_flight.len() >= WINDOW).then(|| in_flight.pop_front()).flatten() {
@@ -282,7 +293,7 @@ impl DiskQueue {
                 }
                 Err(error) => {
                     telemetry::warn("edge_queue_full", "the queue for the core cluster cannot be read", &error);
-                    *reader.lock() = BlockReader::new(&self.folder, self.id);
+                    *reader.lock() = BlockReader::new(&self.directory, self.id);
                     tokio::time::sleep(UPKEEP).await;
                 }
             }
@@ -298,7 +309,8 @@ enum Read {
 
 /// Reads whole blocks from a position on. Blocks.
 fn read_batch(reader: &mut BlockReader, from: u64, end: u64) -> Result<Read, LogError> {
-    let (mut messages, mut bytes) = (Vec::new(), 0);
+    let mut messages = Vec::new();
+    let mut bytes = 0;
     while from + (messages.len() as u64) < end && bytes < BATCH_BYTES {
         let at = from + messages.len() as u64;
         let (first, Block { records, payload }) = match reader.read(at..end)? {
@@ -309,7 +321,8 @@ fn read_batch(reader: &mut BlockReader, from: u64, end: u64) -> Result<Read, Log
         bytes += payload.len();
         let mut rest = Bytes::from(payload);
         for position in first..first + u64::from(records) {
-            // The block has a checksum. An empty message would be refused by the core.
+            // The checksum of the block makes a wrong length unlikely. It would give an empty message, which the core
+            // cluster refuses.
             let length = rest.try_get_u32_le().map_or(0, |length| length as usize).min(rest.len());
             messages.extend(Some(rest.split_to(length)).filter(|_| position >= at));
         }
@@ -327,8 +340,8 @@ mod tests {
         let (_confirmations, confirmed) = watch::channel(0);
         tokio::select! {
             () = Arc::clone(queue).send(link, confirmed) => unreachable!(),
-            packet = packets.recv() => match FromSite::from_packet(packet.unwrap()) {
-                Some(FromSite::Messages(batch)) => batch,
+            packet = packets.recv() => match FromEdge::from_packet(packet.unwrap()) {
+                Some(FromEdge::Messages(batch)) => batch,
                 other => panic!("{other:?}"),
             },
         }
@@ -336,12 +349,12 @@ mod tests {
 
     #[tokio::test]
     async fn unconfirmed_messages_are_sent_after_a_restart() {
-        let folder = tempfile::tempdir().unwrap();
-        let queue = DiskQueue::open(folder.path(), SizeLimit::Fixed(1 << 20), false).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let queue = DiskQueue::open(directory.path(), SizeLimit::Fixed(1 << 20), false).unwrap();
         futures_util::future::join_all(["a", "b", "c"].map(|message| queue.append(message.as_bytes()))).await;
         assert_eq!(queue.remove_before(1), 1);
         queue.close();
-        let opened = DiskQueue::open(folder.path(), SizeLimit::Fixed(1 << 20), false).unwrap();
+        let opened = DiskQueue::open(directory.path(), SizeLimit::Fixed(1 << 20), false).unwrap();
         opened.append(b"d").await;
         let messages = ["b", "c", "d"].map(Bytes::from).into();
         assert_eq!(first_batch(&opened).await, Batch { queue: queue.id, first: 1, messages });
@@ -351,8 +364,8 @@ mod tests {
     #[tokio::test]
     async fn queue_without_a_fixed_limit_keeps_all_messages_while_the_disk_has_room() {
         for drops_oldest in [false, true] {
-            let folder = tempfile::tempdir().unwrap();
-            let queue = DiskQueue::open(folder.path(), SizeLimit::WhileRoom(1 << 20), drops_oldest).unwrap();
+            let directory = tempfile::tempdir().unwrap();
+            let queue = DiskQueue::open(directory.path(), SizeLimit::WhileRoom(1 << 20), drops_oldest).unwrap();
             for _ in 0..15 {
                 queue.append(&[0; 100 << 10]).await;
             }
@@ -365,8 +378,8 @@ mod tests {
     #[tokio::test]
     async fn full_queue_refuses_or_loses_its_oldest_messages() {
         for drops_oldest in [false, true] {
-            let folder = tempfile::tempdir().unwrap();
-            let queue = DiskQueue::open(folder.path(), SizeLimit::Fixed(1 << 20), drops_oldest).unwrap();
+            let directory = tempfile::tempdir().unwrap();
+            let queue = DiskQueue::open(directory.path(), SizeLimit::Fixed(1 << 20), drops_oldest).unwrap();
             let mut appended = 0;
             while appended < 30 && !queue.is_full() {
                 queue.append(&[0; 100 << 10]).await;

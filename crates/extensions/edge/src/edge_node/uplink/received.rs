@@ -8,7 +8,7 @@ use std::{
 use bytes::Bytes;
 use tickwire_broker::CommandOutcome;
 use tickwire_config::edge::is_listed;
-use tickwire_edge_rules::{Call, Confirmation, CoreNotice, FromCore, FromSite, Malformed, SiteNotice, SymbolChanges};
+use tickwire_edge_rules::{Call, Confirmation, FromCore, FromEdge, Malformed, SymbolChanges};
 use tickwire_market::{Moment, Upstream as _, symbol_of_internal_topic};
 use tickwire_pubsub::{Role, Topic, requests::Handlers};
 use tickwire_runtime::telemetry;
@@ -20,31 +20,33 @@ use crate::{
     calls::UNANSWERED,
     metrics,
     relay::wire::TopicMessages,
-    wire::{SiteAnswer, SiteRequest},
+    wire::{EdgeDeviceAnswer, EdgeDeviceRequest},
 };
 
-/// The requests that the core can send. The clock of the heartbeats counts from `started_at`.
-pub(super) fn handlers(site: Arc<EdgeNode>, parts: &EdgeParts, started_at: Instant) -> Handlers {
+/// The requests that the core cluster can send. The clock of the heartbeats counts from `started_at`.
+pub(super) fn handlers(edge: Arc<EdgeNode>, parts: &EdgeParts, started_at: Instant) -> Handlers {
     let mut handlers = Handlers::default();
     parts.node.disconnects.register(&mut handlers);
     handlers.serve(move |_, messages: TopicMessages| {
-        site.pubsub.dispatch(&site.receive_relayed(messages));
+        edge.pubsub.dispatch(&edge.receive_relayed(messages));
         std::future::ready(())
     });
     let broker = Arc::clone(&parts.devices.broker);
-    handlers.serve(move |_, request: SiteRequest| {
+    handlers.serve(move |_, request: EdgeDeviceRequest| {
         let broker = Arc::clone(&broker);
         async move {
             match request {
-                SiteRequest::Command { device, payload, wants_reply, deadline, expires_at, .. } => {
+                EdgeDeviceRequest::Command { device, payload, wants_reply, deadline, expires_at, .. } => {
                     let outcome = match expires_at.map_or(Duration::MAX, |at| at.saturating_sub(started_at.elapsed())) {
                         Duration::ZERO => CommandOutcome::Timeout,
                         left => broker.send_command(&device, payload, wants_reply, deadline.min(left)).await,
                     };
-                    SiteAnswer { outcome: Some(outcome), ..SiteAnswer::default() }
+                    EdgeDeviceAnswer { outcome: Some(outcome), ..EdgeDeviceAnswer::default() }
                 }
-                SiteRequest::List => SiteAnswer { devices: broker.all_devices().await, ..SiteAnswer::default() },
-                SiteRequest::Find(_) => SiteAnswer::default(),
+                EdgeDeviceRequest::List => {
+                    EdgeDeviceAnswer { devices: broker.all_devices().await, ..EdgeDeviceAnswer::default() }
+                }
+                EdgeDeviceRequest::Find(_) => EdgeDeviceAnswer::default(),
             }
         }
     });
@@ -56,39 +58,27 @@ impl Task {
         match message {
             FromCore::Frames(frames) => return self.receive_frames(frames),
             FromCore::State(topic, update) => return self.receive_state(&topic, update),
-            FromCore::Heartbeat(_) => {}
+            FromCore::Heartbeat(_) | FromCore::Mark(_) => {}
+            FromCore::Limits(limits) => {
+                if self.edge.limits.send_replace(Some(limits.clone())).as_ref() != Some(&limits)
+                    && let Some(saved) = &self.edge.saved
+                {
+                    saved.set_limits(limits);
+                }
+            }
             FromCore::Rules(rules) => {
-                if self.site.rules.borrow().as_deref() != Some(&rules) {
-                    self.site.saved.iter().for_each(|saved| saved.set_rules(rules.clone()));
-                    self.site.rules.send_replace(Some(Arc::new(rules)));
+                if self.edge.rules.borrow().as_deref() != Some(&rules) {
+                    self.edge.saved.iter().for_each(|saved| saved.set_rules(rules.clone()));
+                    self.edge.rules.send_replace(Some(Arc::new(rules)));
                 }
             }
             FromCore::Symbols(changes) => self.receive_symbols(changes),
             FromCore::Refusal(id, code) => self.receive_refusal(id, &code),
             FromCore::Call(call) => self.answer(call),
-            FromCore::Answer(answer) => self.site.calls.answered(answer),
+            FromCore::Answer(answer) => self.edge.calls.answered(answer),
             FromCore::Confirmation(confirmation) => self.receive_confirmation(&confirmation),
         }
         Ok(())
-    }
-
-    pub(super) fn receive_notice(&mut self, link: u64, notice: CoreNotice) {
-        match notice {
-            CoreNotice::Mark(mark) => {
-                if let Some(link) = self.links.get_mut(&link) {
-                    link.lag.note_opening(link.dialed_at.elapsed());
-                    link.lag.note(mark, Instant::now());
-                }
-                self.check_lag();
-            }
-            CoreNotice::Limits(limits) => {
-                if self.site.limits.send_replace(Some(limits.clone())).as_ref() != Some(&limits)
-                    && let Some(saved) = &self.site.saved
-                {
-                    saved.set_limits(limits);
-                }
-            }
-        }
     }
 
     fn receive_frames(&mut self, mut bytes: Bytes) -> Result<(), Malformed> {
@@ -96,19 +86,16 @@ impl Task {
         let Some(link) = self.links.get(&active.number) else { return Ok(()) };
         let now = Moment::now();
         let delay = link.lag.delay(now.instant);
-        let confirmation = active
-            .received
-            .add(bytes.len())
-            .filter(|_| link.lag.has_marks())
-            .map(|total| SiteNotice::Received(total).into_packet());
+        let confirmation = active.received.add(bytes.len()).map(|total| FromEdge::Received(total).into_packet());
         if let Some(Err(full)) = confirmation.map(|packet| link.outgoing.try_send(packet)) {
-            // The core waits for it. Its window limits the number of these tasks.
+            // The core node waits for this confirmation, so it must not be dropped. Its window limits the number of
+            // these tasks.
             let outgoing = link.outgoing.clone();
             self.spawn(&link.ended, async move { _ = outgoing.send(full.into_inner()).await });
         }
         let Some(active) = &mut self.active else { return Ok(()) };
         let mut messages = Vec::new();
-        let mut followed = self.site.followed.lock();
+        let mut followed = self.edge.followed.lock();
         let mut read = || {
             while !bytes.is_empty() {
                 let Some(frame) = active.codec.read(&mut bytes, |id| followed.mirror.topic(id).is_some())? else {
@@ -128,28 +115,28 @@ impl Task {
     }
 
     fn receive_state(&mut self, topic: &Topic, update: Bytes) -> Result<(), Malformed> {
-        if !self.site.followed.lock().mirror.accept(topic) {
+        if !self.edge.followed.lock().mirror.accept(topic) {
             return Ok(());
         }
         if self.parts.states.copy(topic, decode_update(update).ok_or(Malformed)?) {
             if self.active.as_mut().is_some_and(|active| active.states.insert(topic.clone())) {
-                let is_late = self.site.line.lock().is_late;
+                let is_late = self.edge.link_status.lock().is_late;
                 self.parts.states.mark_copy(topic, is_late);
             }
-            self.site.saved.iter().for_each(|saved| saved.add_state(topic));
+            self.edge.saved.iter().for_each(|saved| saved.add_state(topic));
             return Ok(());
         }
         // The next sweep asks for the state again.
-        let mut followed = self.site.followed.lock();
-        let id = self.site.follow_topic(&mut followed, topic);
+        let mut followed = self.edge.followed.lock();
+        let id = self.edge.follow_topic(&mut followed, topic);
         followed.unsent.extend(id);
         Ok(())
     }
 
     fn receive_symbols(&self, SymbolChanges { is_reset, added, removed }: SymbolChanges) {
         let topics = added.iter().map(|symbol| symbol.ticker_topic());
-        topics.filter(|topic| is_listed(&self.site.config.follow, topic)).for_each(|topic| self.site.follow(&topic));
-        let mut followed = self.site.followed.lock();
+        topics.filter(|topic| is_listed(&self.edge.config.follow, topic)).for_each(|topic| self.edge.follow(&topic));
+        let mut followed = self.edge.followed.lock();
         if is_reset {
             followed.symbols.clear();
         }
@@ -160,7 +147,7 @@ impl Task {
     fn receive_refusal(&mut self, id: u64, code: &str) {
         let mut messages = Vec::new();
         let topic = {
-            let mut followed = self.site.followed.lock();
+            let mut followed = self.edge.followed.lock();
             followed.mirror.refuse(id, Moment::now(), &mut messages);
             followed.awaited.remove(&id);
             followed.mirror.topic(id).cloned()
@@ -180,19 +167,19 @@ impl Task {
 
     fn answer(&self, call: Call) {
         let Some(link) = self.active.as_ref().and_then(|active| self.links.get(&active.number)) else { return };
-        let answer = self.handlers.request(self.site.node(), call.body.clone());
+        let answer = self.handlers.request(self.edge.node(), call.body.clone());
         // The handlers of such calls have done their work when they return.
         if call.number == UNANSWERED {
             return;
         }
         let outgoing = link.outgoing.clone();
         self.spawn(&link.ended, async move {
-            let _ = outgoing.send(FromSite::Answer(Call { body: answer.await, ..call }).into_packet()).await;
+            let _ = outgoing.send(FromEdge::Answer(Call { body: answer.await, ..call }).into_packet()).await;
         });
     }
 
     fn receive_confirmation(&self, Confirmation { next, refused, code, topic }: &Confirmation) {
-        let (Some(queue), Some(active)) = (&self.site.queue, &self.active) else { return };
+        let (Some(queue), Some(active)) = (&self.edge.queue, &self.active) else { return };
         metrics::count_messages("sent", queue.remove_before(*next).saturating_sub(*refused));
         active.confirmed.send_replace(*next);
         if *refused > 0 {

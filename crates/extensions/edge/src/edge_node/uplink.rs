@@ -1,4 +1,4 @@
-//! The task of an edge node that keeps its links to the core.
+//! The task of an edge node that keeps its links to the core cluster.
 
 mod received;
 
@@ -11,8 +11,8 @@ use ::metrics::counter;
 use hashbrown::{HashMap, HashSet};
 use tickwire_config::edge::is_listed;
 use tickwire_edge_rules::{
-    Action, CoreHeartbeat, Follow, FrameCodec, FromCore, FromSite, HEARTBEAT_INTERVAL, Hello, Lag, ReceivedBytes,
-    SILENCE_MAX, SiteHeartbeat, SiteNotice, SitePacket, Uplinks, silence_max,
+    Action, CoreHeartbeat, EdgeHeartbeat, EdgePacket, Follow, FrameCodec, FromCore, FromEdge, HEARTBEAT_INTERVAL,
+    Hello, Lag, Mark, ReceivedBytes, SILENCE_MAX, Uplinks, silence_max,
 };
 use tickwire_market::{Moment, Symbol, Upstream as _};
 use tickwire_pubsub::{Broadcast, Members as _, Pattern, Topic, requests::Handlers};
@@ -31,22 +31,22 @@ use crate::{EdgeParts, calls::CALLS_MAX, links::FOLLOWS_MAX, metrics};
 
 const TICK: Duration = Duration::from_millis(50);
 
-/// The messages of the core that wait for this task. If it is busy, the core merges updates.
+/// The messages of the core cluster that wait for this task. If it is busy, the core cluster conflates updates.
 const EVENTS_MAX: usize = 256;
 
-/// A new link sends a heartbeat every second for this long, so that the core learns the round trip.
+/// A new link sends a heartbeat every second for this long, so that the core cluster learns the round trip.
 const SETTLING: Duration = Duration::from_secs(3);
 
-/// Tokens expire by the clock of this node.
+/// A larger difference from the clock of the core cluster is logged, because tokens expire by the clock of this node.
 const CLOCK_DIFFERENCE_MAX_US: u64 = 1_000_000;
 
-/// A link, or an attempt to open one. Dropping it ends it.
+/// A link, or an attempt to open one. Dropping this closes it.
 struct Link {
-    outgoing: mpsc::Sender<SitePacket>,
+    outgoing: mpsc::Sender<EdgePacket>,
     dialed_at: Instant,
     /// When the first heartbeat has arrived.
     opened_at: Option<Instant>,
-    /// The whole seconds since the last own heartbeat.
+    /// The whole seconds since this node last sent a heartbeat on it.
     quiet_for: Duration,
     lag: Lag,
     ended: CancellationToken,
@@ -60,12 +60,12 @@ struct Active {
     received: ReceivedBytes,
     /// The states that this link has sent.
     states: HashSet<Topic>,
-    /// The position up to which the core has confirmed the queue on this link.
+    /// The position up to which the core cluster has confirmed the queue on this link.
     confirmed: watch::Sender<u64>,
 }
 
 struct Task {
-    site: Arc<EdgeNode>,
+    edge: Arc<EdgeNode>,
     parts: EdgeParts,
     handlers: Handlers,
     uplinks: Uplinks,
@@ -78,14 +78,14 @@ struct Task {
 }
 
 impl EdgeNode {
-    /// Keeps the links to the core until cancelled.
+    /// Keeps the links to the core cluster until cancelled.
     pub async fn run(self: Arc<Self>, parts: EdgeParts, cancel: CancellationToken) {
         let (events, mut received) = mpsc::channel(EVENTS_MAX);
         let started_at = Instant::now();
         let mut task = Task {
             handlers: received::handlers(Arc::clone(&self), &parts, started_at),
-            uplinks: Uplinks::new(self.config.core.len(), Instant::now()).with_heartbeat(self.config.heartbeat),
-            site: Arc::clone(&self),
+            uplinks: Uplinks::new(self.config.core.len(), self.config.heartbeat, Instant::now()),
+            edge: Arc::clone(&self),
             parts,
             links: HashMap::new(),
             active: None,
@@ -115,27 +115,27 @@ impl EdgeNode {
 
 impl Task {
     fn tick(&mut self) -> Vec<Action> {
-        self.site.recent_reads.lock().expire();
+        self.edge.recent_reads.lock().expire();
         self.check_lag();
         let actions = self.uplinks.tick(Instant::now());
         if actions.iter().any(|action| matches!(action, Action::Close(_))) {
-            let silence = silence_max(self.site.config.heartbeat);
-            self.site.line.lock().last_error = Some(format!("nothing has arrived for {silence:?}"));
+            let silence = silence_max(self.edge.config.heartbeat);
+            self.edge.link_status.lock().last_error = Some(format!("nothing has arrived for {silence:?}"));
         }
         actions
     }
 
-    /// Marks all values while the active link is too far behind.
+    /// Marks all values as stale while the active link is too far behind.
     fn check_lag(&mut self) {
         let Some(active) = &self.active else { return };
         let Some(link) = self.links.get_mut(&active.number) else { return };
-        let is_late = link.lag.is_late(self.site.config.heartbeat, Instant::now());
-        self.site.check_relayed(is_late);
-        if std::mem::replace(&mut self.site.line.lock().is_late, is_late) == is_late {
+        let is_late = link.lag.is_late(self.edge.config.heartbeat, Instant::now());
+        self.edge.check_relayed(is_late);
+        if std::mem::replace(&mut self.edge.link_status.lock().is_late, is_late) == is_late {
             return;
         }
         let mut messages = Vec::new();
-        self.site.followed.lock().mirror.set_late(is_late, Moment::now(), &mut messages);
+        self.edge.followed.lock().mirror.set_late(is_late, Moment::now(), &mut messages);
         self.publish(&messages);
         self.parts.states.mark_copies(|topic| is_late || !active.states.contains(topic));
         if is_late {
@@ -153,18 +153,18 @@ impl Task {
                 Action::Dial { link, address } => self.dial(link, address),
                 Action::Activate(link) => self.activate(link),
                 Action::Close(link) => drop(self.links.remove(&link)),
-                Action::Cut => {
+                Action::Outage => {
                     self.deactivate();
                     self.mark_stale();
-                    counter!(metrics::CUTS).increment(1);
-                    let cause = self.site.line.lock().last_error.clone();
+                    counter!(metrics::OUTAGES).increment(1);
+                    let cause = self.edge.link_status.lock().last_error.clone();
                     tracing::warn!(cause, "the link to the core cluster is down; all values are stale");
                 }
             }
         }
     }
 
-    /// Ends a link for a reason of this node.
+    /// Closes a link from this side.
     fn close(&mut self, link: u64, cause: &str) -> Vec<Action> {
         self.take(link, LinkEvent::Ended(cause.to_owned().into()))
     }
@@ -172,15 +172,15 @@ impl Task {
     fn dial(&mut self, number: u64, address: usize) {
         let (outgoing, packets) = mpsc::channel(2 * CALLS_MAX);
         let hello = Hello {
-            node: self.site.local().name.to_string(),
+            node: self.edge.local().name.to_string(),
             release: env!("CARGO_PKG_VERSION").to_owned(),
             has_devices: self.parts.devices.has_gateways,
-            interval: self.site.config.interval,
+            interval: self.edge.config.interval,
         };
-        let _ = outgoing.try_send(FromSite::Hello(hello).into_packet());
-        let _ = outgoing.try_send(SiteNotice::Terms(self.site.config.heartbeat).into_packet());
+        let _ = outgoing.try_send(FromEdge::Hello(hello).into_packet());
+        let _ = outgoing.try_send(FromEdge::Terms(self.edge.config.heartbeat).into_packet());
         let ended = self.parts.node.lifecycle.backend.cancelled().child_token();
-        let run = Box::pin(grpc::run(self.site.config.clone(), (number, address), packets, self.events.clone()));
+        let run = Box::pin(grpc::run(self.edge.config.clone(), (number, address), packets, self.events.clone()));
         self.spawn(&ended, run);
         let link = Link {
             outgoing,
@@ -210,19 +210,20 @@ impl Task {
             states: HashSet::new(),
             confirmed,
         });
-        *self.site.link.lock() = Some(link.outgoing.clone());
+        *self.edge.link.lock() = Some(link.outgoing.clone());
         {
-            let mut followed = self.site.followed.lock();
+            let mut followed = self.edge.followed.lock();
             followed.unsent = followed.mirror.linked().into_iter().map(|(id, _)| id).collect();
         }
-        let (outgoing, ended) = (link.outgoing.clone(), link.ended.clone());
+        let outgoing = link.outgoing.clone();
+        let ended = link.ended.clone();
         let failed = self.send_interest(Vec::new(), true);
-        self.site.is_linked.store(true, Relaxed);
-        self.spawn(&ended, Arc::clone(&self.site).catch_up(self.parts.clone()));
-        if let Some(queue) = &self.site.queue {
+        self.edge.is_linked.store(true, Relaxed);
+        self.spawn(&ended, Arc::clone(&self.edge).catch_up(self.parts.clone()));
+        if let Some(queue) = &self.edge.queue {
             self.spawn(&ended, Arc::clone(queue).send(outgoing, confirmations));
         }
-        self.site.line.lock().last_error = None;
+        self.edge.link_status.lock().last_error = None;
         self.note_nodes();
         tracing::info!(node = self.uplinks.active().map(|(_, node)| node), "linked to the core cluster");
         self.apply(failed);
@@ -230,17 +231,17 @@ impl Task {
 
     fn deactivate(&mut self) {
         self.active = None;
-        *self.site.link.lock() = None;
-        self.site.calls.fail_all();
-        self.site.interrupt_relayed();
+        *self.edge.link.lock() = None;
+        self.edge.calls.fail_all();
+        self.edge.interrupt_relayed();
     }
 
     fn mark_stale(&self) {
-        self.site.is_linked.store(false, Relaxed);
+        self.edge.is_linked.store(false, Relaxed);
         let mut messages = Vec::new();
         {
-            let mut followed = self.site.followed.lock();
-            followed.mirror.cut(Moment::now(), &mut messages);
+            let mut followed = self.edge.followed.lock();
+            followed.mirror.begin_outage(Moment::now(), &mut messages);
             followed.awaited.clear();
         }
         self.parts.states.mark_copies(|_| true);
@@ -250,21 +251,21 @@ impl Task {
 
     /// Only this task publishes, which keeps the order.
     fn publish(&self, messages: &[Arc<Broadcast>]) {
-        self.site.pubsub.dispatch(messages);
+        self.edge.pubsub.dispatch(messages);
         self.parts.node.market.offer_to_taps(messages);
     }
 
     fn note_nodes(&self) {
-        let mut line = self.site.line.lock();
-        line.active = self.uplinks.active().map(|(_, node)| node.to_owned());
-        line.standby = self.uplinks.standby().map(str::to_owned);
+        let mut link_status = self.edge.link_status.lock();
+        link_status.active = self.uplinks.active().map(|(_, node)| node.to_owned());
+        link_status.standby = self.uplinks.standby().map(str::to_owned);
     }
 
-    /// Asks the core for the new topics. A new link becomes active with its first list, even an empty one.
+    /// Asks the core cluster for the new topics. A new link becomes active with its first list, even an empty one.
     fn send_interest(&mut self, mut leave: Vec<u64>, is_first: bool) -> Vec<Action> {
         let Some(number) = self.active.as_ref().map(|active| active.number) else { return Vec::new() };
         let topics: Vec<(u64, Topic)> = {
-            let mut followed = self.site.followed.lock();
+            let mut followed = self.edge.followed.lock();
             let unsent = std::mem::take(&mut followed.unsent);
             unsent.into_iter().filter_map(|id| Some((id, followed.mirror.topic(id)?.clone()))).collect()
         };
@@ -275,7 +276,7 @@ impl Task {
         };
         let mut lists: Vec<Vec<_>> = topics.chunks(FOLLOWS_MAX).map(|some| some.iter().map(follow).collect()).collect();
         lists.extend((lists.is_empty() && (is_first || !leave.is_empty())).then(Vec::new));
-        if lists.into_iter().all(|list| self.site.send(FromSite::Interest(list, std::mem::take(&mut leave)))) {
+        if lists.into_iter().all(|list| self.edge.send(FromEdge::Interest(list, std::mem::take(&mut leave)))) {
             return Vec::new();
         }
         self.close(number, "the core cluster does not read the link")
@@ -289,6 +290,10 @@ impl Task {
         self.uplinks.heard(number, now);
         match event {
             LinkEvent::Received(Some(FromCore::Heartbeat(heartbeat))) => self.take_heartbeat(number, &heartbeat),
+            LinkEvent::Received(Some(FromCore::Mark(mark))) => {
+                self.take_mark(number, mark);
+                Vec::new()
+            }
             LinkEvent::Received(Some(message)) if self.active.as_ref().is_some_and(|it| it.number == number) => {
                 match self.receive(message) {
                     Ok(()) => Vec::new(),
@@ -296,10 +301,6 @@ impl Task {
                 }
             }
             LinkEvent::Received(_) => Vec::new(),
-            LinkEvent::Notice(notice) => {
-                self.receive_notice(number, notice);
-                Vec::new()
-            }
             LinkEvent::Connected => {
                 self.uplinks.connected(number, now);
                 Vec::new()
@@ -312,14 +313,23 @@ impl Task {
                 }
                 self.note_nodes();
                 if self.uplinks.active().is_none() {
-                    if !actions.contains(&Action::Cut) && self.failure_log.pass(now).is_some() {
+                    if !actions.contains(&Action::Outage) && self.failure_log.pass(now).is_some() {
                         tracing::warn!(cause, "no link to the core cluster; trying again");
                     }
-                    self.site.line.lock().last_error = Some(cause);
+                    self.edge.link_status.lock().last_error = Some(cause);
                 }
                 actions
             }
         }
+    }
+
+    /// The marks of the standby link count too, so that its lag is known when it takes over.
+    fn take_mark(&mut self, number: u64, mark: Mark) {
+        if let Some(link) = self.links.get_mut(&number) {
+            link.lag.note_opening(link.dialed_at.elapsed());
+            link.lag.note(mark, Instant::now());
+        }
+        self.check_lag();
     }
 
     fn take_heartbeat(&mut self, number: u64, heartbeat: &CoreHeartbeat) -> Vec<Action> {
@@ -328,13 +338,15 @@ impl Task {
         let now = Moment::now();
         let is_new = self.links.get(&number).is_some_and(|link| link.opened_at.is_none());
         if is_new && self.active.is_none() {
-            // The core needs it for the times of the first queued messages, before a round trip is measured.
-            // The heartbeat may have been on its way since the dial, so an earlier estimate stays if that wait would explain it.
+            // The core cluster needs the difference of the clocks for the first queued messages, before any round trip
+            // is measured. This heartbeat may have been in transit since the connection attempt, so an earlier estimate
+            // stays if such a delay would explain the new one.
             let most_us = now.unix_us.saturating_sub(heartbeat.unix_us);
             let waited_us = self.links[&number].dialed_at.elapsed().as_micros();
-            let mut line = self.site.line.lock();
-            let is_explained = u128::from(most_us.abs_diff(line.clock_ahead_us)) <= waited_us + ESTIMATE_ERROR_US;
-            line.clock_ahead_us = if is_explained { line.clock_ahead_us.min(most_us) } else { most_us };
+            let mut link_status = self.edge.link_status.lock();
+            let is_explained =
+                u128::from(most_us.abs_diff(link_status.clock_ahead_us)) <= waited_us + ESTIMATE_ERROR_US;
+            link_status.clock_ahead_us = if is_explained { link_status.clock_ahead_us.min(most_us) } else { most_us };
         }
         let own = self.heartbeat();
         let Some(link) = self.links.get_mut(&number) else { return Vec::new() };
@@ -349,71 +361,72 @@ impl Task {
             link.lag.note_round_trip(measured);
         }
         if let Some(measured) = measured.filter(|_| is_active) {
-            let mut line = self.site.line.lock();
-            // A heartbeat that has waited behind other messages says little about the line.
-            let is_plain = line.round_trip.is_zero() || measured <= 2 * line.round_trip;
-            line.round_trip = if is_plain { measured } else { 2 * line.round_trip };
+            let mut link_status = self.edge.link_status.lock();
+            // A heartbeat that has waited behind other messages says little about the link.
+            let is_plain = link_status.round_trip.is_zero() || measured <= 2 * link_status.round_trip;
+            link_status.round_trip = if is_plain { measured } else { 2 * link_status.round_trip };
             if is_plain {
                 let delay_us = i64::try_from(measured.as_micros() / 2).unwrap_or_default();
-                line.clock_ahead_us = now.unix_us.saturating_sub(heartbeat.unix_us).saturating_sub(delay_us);
+                link_status.clock_ahead_us = now.unix_us.saturating_sub(heartbeat.unix_us).saturating_sub(delay_us);
             }
             let error_us = u64::try_from(measured.as_micros() / 2).unwrap_or_default();
-            let differs = line.clock_ahead_us.unsigned_abs() > CLOCK_DIFFERENCE_MAX_US + error_us;
+            let differs = link_status.clock_ahead_us.unsigned_abs() > CLOCK_DIFFERENCE_MAX_US + error_us;
             if differs && self.clock_log.pass(now.instant).is_some() {
-                let ahead_ms = line.clock_ahead_us / 1_000;
+                let ahead_ms = link_status.clock_ahead_us / 1_000;
                 tracing::warn!(
                     ahead_ms,
                     "the clock differs from the core cluster's; tokens expire by it, so synchronise it"
                 );
             }
-            self.uplinks.set_round_trip(line.round_trip);
+            self.uplinks.set_round_trip(link_status.round_trip);
         }
         let actions = self.uplinks.heartbeat(number, heartbeat, now.instant);
         self.note_nodes();
         actions
     }
 
-    fn heartbeat(&self) -> SitePacket {
-        let line = self.site.line.lock();
-        let heartbeat = SiteHeartbeat {
+    fn heartbeat(&self) -> EdgePacket {
+        let link_status = self.edge.link_status.lock();
+        let heartbeat = EdgeHeartbeat {
             sent: self.started_at.elapsed(),
-            round_trip: line.round_trip,
-            clock_ahead_us: line.clock_ahead_us,
+            round_trip: link_status.round_trip,
+            clock_ahead_us: link_status.clock_ahead_us,
             sockets: self.parts.node.workers.connections() as u64,
-            queued: self.site.queued(),
+            queued: self.edge.queued(),
         };
-        FromSite::Heartbeat(heartbeat).into_packet()
+        FromEdge::Heartbeat(heartbeat).into_packet()
     }
 
     /// Sends the heartbeats, and leaves the topics that nobody needs.
     fn sweep(&mut self) -> Vec<Action> {
-        let (heartbeat, now) = (self.heartbeat(), Instant::now());
-        // A proxy can accept a call for a core that never answers.
+        let heartbeat = self.heartbeat();
+        let now = Instant::now();
+        // A proxy can accept a call for a core cluster that never answers.
         self.links.retain(|_, link| link.opened_at.is_some() || now < link.dialed_at + 3 * SILENCE_MAX);
         for link in self.links.values_mut() {
             let Some(opened_at) = link.opened_at else { continue };
             link.quiet_for += HEARTBEAT_INTERVAL;
-            // A core without marks expects a heartbeat every second.
-            if link.quiet_for >= self.site.config.heartbeat || now < opened_at + SETTLING || !link.lag.has_marks() {
+            if link.quiet_for >= self.edge.config.heartbeat || now < opened_at + SETTLING {
                 link.quiet_for = Duration::ZERO;
                 let _ = link.outgoing.try_send(heartbeat.clone());
             }
         }
-        let (site, states) = (Arc::clone(&self.site), Arc::clone(&self.parts.states));
-        for pattern in &site.config.follow {
+        let edge = Arc::clone(&self.edge);
+        let states = Arc::clone(&self.parts.states);
+        for pattern in &edge.config.follow {
             if let Pattern::Exact(name) = pattern
                 && let Ok(topic) = Topic::new(name)
             {
-                site.follow(&topic);
+                edge.follow(&topic);
             }
         }
         let left = {
-            let mut followed = site.followed.lock();
+            let mut followed = edge.followed.lock();
             let super::Followed { mirror, symbols, unsent, awaited } = &mut *followed;
             let is_used = |topic: &Topic| {
                 let exists = || Symbol::from_ticker_topic(topic).is_none_or(|symbol| symbols.contains(&symbol));
-                site.pubsub.is_wanted_here(topic)
-                    || (is_listed(&site.config.follow, topic) && exists())
+                edge.pubsub.is_wanted_here(topic)
+                    || (is_listed(&edge.config.follow, topic) && exists())
                     || states.has_clients(topic)
             };
             let swept = mirror.sweep(is_used, now);
@@ -442,7 +455,7 @@ impl Task {
             Some(symbol) => self.parts.node.market.remove_from_taps(&symbol),
             None => self.parts.states.end_copy(topic),
         }
-        if let Some(saved) = &self.site.saved {
+        if let Some(saved) = &self.edge.saved {
             saved.remove_state(topic);
         }
     }

@@ -1,26 +1,24 @@
-//! Applies the disconnects that the site has missed while it had no link.
+//! Applies the requests to disconnect users that the edge node has missed during an outage.
 
 use std::{
     sync::Arc,
     time::{Duration, Instant},
 };
 
-use tickwire_access::{
-    authorizer::Authorizer as _,
-    disconnect::{Clients, OVERLAP, wire::ReadDisconnects},
-};
-use tickwire_pubsub::{DISCONNECTS_KEPT, requests::CallError};
+use tickwire_access::disconnect::{Clients, OVERLAP, wire::ReadDisconnects};
+use tickwire_pubsub::DISCONNECTS_KEPT;
 use tickwire_runtime::telemetry;
 
 use super::EdgeNode;
 use crate::EdgeParts;
 
-/// The core sends each disconnect at once. The site still asks this often, so that the answer after a cut stays short.
+/// The core cluster sends each disconnect at once. The edge node still asks this often, so that the response after an
+/// outage stays short.
 const INTERVAL: Duration = Duration::from_secs(600);
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// How long the site waits for the states from which scripts read rights, and how often it looks at them.
+/// How long the edge node waits for the states from which scripts read permissions, and how often it looks at them.
 const STATES_TIMEOUT: Duration = Duration::from_secs(60);
 const STATES_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -32,21 +30,11 @@ impl EdgeNode {
             let unknown_for = self.caught_up_at.lock().map(|at| at.elapsed());
             let within =
                 unknown_for.map_or(parts.node.disconnects.uptime(), |time| time.min(DISCONNECTS_KEPT)) + OVERLAP;
-            let recent = match self.ask(&ReadDisconnects { within }, INTERVAL).await {
-                Ok(recent) => recent,
-                Err(CallError::NotUnderstood) => {
-                    let cause = "this node of the core cluster has version 0.4.0, which does not record disconnects";
-                    return telemetry::warn(
-                        "disconnects_unknown",
-                        "the edge location may have missed disconnects of users",
-                        &cause,
-                    );
-                }
-                Err(_) => {
-                    tokio::time::sleep(RETRY_PAUSE).await;
-                    continue;
-                }
+            let Ok(recent) = self.ask(&ReadDisconnects { within }, INTERVAL).await else {
+                tokio::time::sleep(RETRY_PAUSE).await;
+                continue;
             };
+
             if unknown_for.is_some_and(|time| time > recent.complete_for) {
                 let cause = format_args!(
                     "the core cluster knows only those of the last {} s; repeat earlier ones",
@@ -66,9 +54,10 @@ impl EdgeNode {
     }
 }
 
-/// A client that returns at once can get its old rights from a copy that is still stale.
+/// Disconnects the clients a second time when the shared states are current again. A client that reconnected at once
+/// may have got its old permissions from a stale copy.
 async fn repeat_with_new_states(parts: &EdgeParts, missed: &[Clients]) {
-    let is_stale = || parts.states.has_stale_copy(|state| parts.logic.scripts.trusts(state));
+    let is_stale = || parts.states.has_stale_copy(|state| parts.scripts.trusts(state));
     if missed.is_empty() || !is_stale() {
         return;
     }

@@ -1,6 +1,7 @@
-//! The files with which an edge node starts without the line: the rules of the core, its scripts, and the followed states.
+//! The files with which an edge node can start during an outage: the rules of the core cluster, its scripts, and the
+//! followed states.
 //!
-//! Each file has messages of the core, as the link has carried them.
+//! Each file has messages of the core cluster, as the link has carried them.
 
 use std::{
     collections::BTreeSet,
@@ -34,12 +35,12 @@ const LIMITS: &str = "limits";
 const SCRIPTS: &str = "scripts";
 const STATES: &str = "states";
 
-/// The shortest time between two writes of a file. A crash loses the changes of this time, until the line is back.
+/// The shortest time between two writes of a file. A crash loses the changes of this time, until the link is back.
 const INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(super) struct Saved {
-    folder: PathBuf,
+    directory: PathBuf,
     content: Mutex<Content>,
     changed: Notify,
 }
@@ -58,8 +59,8 @@ fn file_of(state: &Topic) -> &'static str {
 }
 
 impl Saved {
-    pub(super) fn new(folder: PathBuf) -> Self {
-        Self { folder, content: Mutex::default(), changed: Notify::new() }
+    pub(super) fn new(directory: PathBuf) -> Self {
+        Self { directory, content: Mutex::default(), changed: Notify::new() }
     }
 
     /// Blocks.
@@ -68,13 +69,14 @@ impl Saved {
         Some(rules)
     }
 
-    /// Blocks. Without the file, only the core checks the limits.
+    /// Blocks. Without the file, only the core cluster checks the limits.
     pub(super) fn read_limits(&self) -> Option<SendLimits> {
-        SendLimits::load(&fs::read(self.folder.join(LIMITS)).ok()?)
+        let Some(FromCore::Limits(limits)) = self.read(LIMITS).pop() else { return None };
+        Some(limits)
     }
 
     fn read(&self, name: &str) -> Vec<FromCore> {
-        let path = self.folder.join(name);
+        let path = self.directory.join(name);
         match fs::read(&path).and_then(|file| FromCore::load(file.into()).map_err(io::Error::other)) {
             Ok(messages) => return messages,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
@@ -121,11 +123,13 @@ impl Saved {
             };
             let limits = self.content.lock().limits.clone().filter(|_| name == LIMITS);
             let copies: Vec<_> = topics.into_iter().filter_map(|topic| Some((states.whole(&topic)?, topic))).collect();
-            let path = self.folder.join(name);
+            let path = self.directory.join(name);
             let written = tokio::task::spawn_blocking(move || {
                 let copies = copies.into_iter().map(|(whole, topic)| FromCore::State(topic, encode_update(&whole)));
-                let mut bytes = limits.map(SendLimits::save).unwrap_or_default();
-                copies.chain(rules.map(FromCore::Rules)).for_each(|message| message.save(&mut bytes));
+                let mut bytes = Vec::new();
+                for message in copies.chain(rules.map(FromCore::Rules)).chain(limits.map(FromCore::Limits)) {
+                    message.save(&mut bytes);
+                }
                 replace(&path, &bytes).map_err(|error| format!("{}: {error}", path.display()))
             });
             if let Ok(Err(error)) = written.await {

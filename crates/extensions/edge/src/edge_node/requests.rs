@@ -1,4 +1,5 @@
-//! Shows the core as one other node, so that the readers of lists, bars and trades can ask it like an owner.
+//! Presents the core cluster as a single peer, so that the code that reads lists, bars and trades can ask it like the
+//! owner of a symbol.
 
 use std::{
     sync::Arc,
@@ -11,8 +12,8 @@ use futures_util::{
     future::{BoxFuture, Shared, ready},
 };
 use hashbrown::HashMap;
-use tickwire_edge_rules::{Call, FromSite};
-use tickwire_market::Upstream as _;
+use tickwire_edge_rules::{Call, FromEdge};
+use tickwire_market::Upstream;
 use tickwire_pubsub::{
     Lane, Members, NodeId, Part, Peers, RequestError, SendError, View,
     requests::{CallError, Request, decode_answer, encode_request},
@@ -21,7 +22,8 @@ use tickwire_pubsub::{
 use super::EdgeNode;
 use crate::calls::unanswered;
 
-/// For this long, clients that read the same share one request. So the traffic on the line does not grow with their number.
+/// For this long, equal requests share one response, so that the traffic on the link does not grow with the number of
+/// clients.
 const SHARED_FOR: Duration = Duration::from_millis(200);
 
 type Answered = BoxFuture<'static, Result<Bytes, RequestError>>;
@@ -37,17 +39,17 @@ impl RecentReads {
 }
 
 impl EdgeNode {
-    /// Sends a request to the core at once. No other caller shares its answer.
+    /// Sends a request to the core cluster at once. No other caller shares its answer.
     pub fn ask<R: Request>(&self, request: &R, deadline: Duration) -> BoxFuture<'static, Result<R::Answer, CallError>> {
         let call =
-            |number| self.send(FromSite::Call(Call { number, is_for_trades: false, body: encode_request(request) }));
+            |number| self.send(FromEdge::Call(Call { number, is_for_trades: false, body: encode_request(request) }));
         let answer = self.calls.ask(deadline + self.round_trip(), call);
         Box::pin(async move { decode_answer::<R>(answer.await?).ok_or(CallError::NotUnderstood) })
     }
 
     /// Sends a request that needs no answer, if the link has room.
     pub(crate) fn tell(&self, request: &impl Request<Answer = ()>) {
-        self.send(FromSite::Call(unanswered(request)));
+        self.send(FromEdge::Call(unanswered(request)));
     }
 }
 
@@ -71,13 +73,14 @@ impl Peers for EdgeNode {
     }
 
     fn request(&self, _: &NodeId, _: Lane, part: Part, body: Bytes, deadline: Duration) -> Answered {
-        if !self.is_linked() {
+        if !Upstream::is_linked(self) {
             return Box::pin(ready(Err(RequestError::Unreachable)));
         }
         let is_for_trades = part == Part::Market;
         let deadline = deadline + self.round_trip();
-        let call = |number| EdgeNode::send(self, FromSite::Call(Call { number, is_for_trades, body: body.clone() }));
-        // A client that is ahead needs an answer from after its arrival.
+        let call = |number| EdgeNode::send(self, FromEdge::Call(Call { number, is_for_trades, body: body.clone() }));
+        // Requests for trades are not shared, because a client may already have seen trades that an earlier response
+        // lacks.
         if is_for_trades {
             return self.calls.ask(deadline, call);
         }
