@@ -6,16 +6,17 @@ use std::{sync::Arc, time::Duration};
 use futures_util::future::{BoxFuture, ready};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
+use tickwire_delay_rules::{CopyRecords, DelayQueue, LoggedTick, Losses};
 use tickwire_faults::mutate;
 use tickwire_market::{
-    Auction, Batch, Clock, ClosedBars, CopyMutation, DayRules, Decimal, Delays, Market, MarketConfig, MarketSeams,
-    Notice, Quote, Recency, Splits, State, Symbol, Tick, TickRecorder, TradingDay,
+    Batch, Clock, ClosedBars, CopyMutation, DayRules, Decimal, Delays, Market, MarketConfig, MarketSeams, Notice,
+    Quote, Recency, Splits, State, Symbol, Tick, TickRecorder, TradingDay,
     bars::{AnyBar, Bar, BarPrice, Bars, BarsConfig, BarsQuery, CompactBars, Interval, TradeBar},
     decode::decode_json,
     stepped_bars,
 };
 use tickwire_pubsub::{LoneNode, NodeId, PubSub};
-use tickwire_sinks::{CopyRecords, DelayQueue, LoggedTick, Losses, log::LogId};
+use tickwire_sinks::log::LogId;
 
 use crate::seeds::{mutate_named, try_seeds};
 
@@ -57,10 +58,6 @@ impl TickRecorder for Recorder {
         self.0.lock().extend(ticks);
     }
 
-    fn record_with_auctions(&self, ticks: Vec<Tick>, _: &[(usize, Auction)]) {
-        self.record(ticks);
-    }
-
     fn recorded(&self) -> u64 {
         0
     }
@@ -95,9 +92,10 @@ impl Side {
             pubsub: PubSub::new(node),
             clock: clock.clone(),
             taps: vec![Arc::new(mid.clone()), Arc::new(traded.clone())],
+            recorder,
         };
 
-        let market = Market::with_recorder(MarketConfig { shards: 1, ..MarketConfig::default() }, seams, recorder);
+        let market = Market::new(MarketConfig { shards: 1, ..MarketConfig::default() }, seams);
         market.set_day_rules(DayRules::default());
         market.set_delays(&delays());
         Self { market, mid, traded }
@@ -271,12 +269,8 @@ impl World {
     async fn repeat(&mut self, index: usize) {
         let log = &mut self.logs[index];
         let unread = (0..).zip(&log.ticks).skip(log.read);
-        let logged = unread.map(|(position, tick)| LoggedTick {
-            run: LogId(index as u64),
-            position,
-            tick: tick.clone(),
-            auction: None,
-        });
+        let logged =
+            unread.map(|(position, tick)| LoggedTick { run: LogId(index as u64), position, tick: tick.clone() });
         let ticks: Vec<_> = logged.filter_map(|tick| log.records.read(tick, &mut Losses::default())).collect();
         log.read = log.ticks.len();
         log.queue.extend(ticks, log.read as u64, None);

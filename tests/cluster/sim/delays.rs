@@ -2,10 +2,10 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
+use tickwire_delay_rules::{AbsentLogs, DelayMutation, DelayQueue, DelayedTick, LogState};
 use tickwire_faults::mutate;
 use tickwire_market::{Quote, QuoteFields, Symbol, Tick, TickKind};
 use tickwire_pubsub::Stamp;
-use tickwire_sinks::{AbsentLogs, DelayMutation, DelayQueue, DelayedTick, LogState};
 
 use crate::seeds::{mutate_named, try_seeds};
 

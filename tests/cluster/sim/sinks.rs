@@ -2,7 +2,7 @@
 //! size of a row.
 
 use tickwire_faults::mutate;
-use tickwire_sinks::{Delivery, SinkMutation, sink::AllRefused};
+use tickwire_sinks::sink::{AllRefused, Delivery, SinkMutation};
 
 use crate::seeds::{mutate_named, try_seeds};
 

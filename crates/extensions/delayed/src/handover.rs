@@ -1,4 +1,5 @@
-//! A draining node gives the ticks that still wait in its logs to another node, whose disk may be the only one to stay.
+//! A draining node hands the ticks that still wait in its logs to a successor, because its own disk may be deleted with
+//! it.
 
 use std::{
     sync::Arc,
@@ -6,48 +7,46 @@ use std::{
 };
 
 use metrics::counter;
+use tickwire_delay_rules::{Inheritance, LogState, WaitingTicks};
 use tickwire_market::TickRecorder as _;
 use tickwire_pubsub::{NodeId, requests::CallError};
 use tickwire_runtime::telemetry;
-use tickwire_sinks::{
-    Inheritance, LogState, WaitingTicks,
-    log::{Position, TickLog, block::Block},
-};
+use tickwire_sinks::log::{Position, TickLog, block::Block};
 use tokio::task::spawn_blocking;
 
 use super::{
     logs::{InheritedLog, Logs},
     metrics::HANDED_OVER,
-    repeater::Repeater,
+    republisher::Republisher,
     wire::{DelayRequest, HandedTicks},
 };
 
-/// How long an heir may take to write a block to its disk.
+/// How long a successor may take to write a block to its disk.
 const DEADLINE: Duration = Duration::from_secs(5);
 
 /// The most logs that a node inherits. Each has a thread, and stays for a delay and a minute.
 const INHERITED_MAX: usize = 64;
 
-/// Stops the repeaters, and hands their ticks over. A node that retires keeps them running if it finds no heir.
+/// Stops publishing, and hands the waiting ticks over. A node that retires keeps publishing if it finds no successor.
 pub(super) async fn leave(logs: &Logs, is_retirement: bool) {
-    let mut heirs = heirs(logs).await;
-    if heirs.is_empty() && is_retirement {
+    let mut successors = successors(logs).await;
+    if successors.is_empty() && is_retirement {
         return;
     }
     logs.stop().await;
 
-    let repeaters = logs.repeaters();
-    for of_log in repeaters.chunk_by(|one, next| one.log.id() == next.log.id()) {
+    let republishers = logs.republishers();
+    for of_log in republishers.chunk_by(|one, next| one.log.id() == next.log.id()) {
         if is_empty(of_log).await {
             continue;
         }
 
-        // An heir can begin to drain at any time. The next one continues where that has stopped.
+        // A successor can begin to drain at any time. The next one then continues where it has stopped.
         loop {
-            let Some(heir) = heirs.last() else { return report_kept(logs) };
-            let Err(error) = send(logs, of_log, heir).await else { break };
-            tracing::info!(%heir, error, "a node does not take the delayed ticks");
-            heirs.pop();
+            let Some(successor) = successors.last() else { return report_kept(logs) };
+            let Err(error) = send(logs, of_log, successor).await else { break };
+            tracing::info!(%successor, error, "a node does not take the delayed ticks");
+            successors.pop();
         }
     }
 
@@ -56,19 +55,20 @@ pub(super) async fn leave(logs: &Logs, is_retirement: bool) {
     logs.remove_published().await;
 }
 
-/// The peers that take ticks. The one that has started last comes last, because a rollout replaces the others first.
-async fn heirs(logs: &Logs) -> Vec<NodeId> {
+/// The peers that would take ticks, with the best one last. That is the most recently started one, because a rolling
+/// upgrade replaces the others first.
+async fn successors(logs: &Logs) -> Vec<NodeId> {
     let answers = logs.core.peers.ask_others(&HandedTicks::probe(), DEADLINE).await;
-    let mut heirs: Vec<_> = answers.into_iter().filter(|it| it.answer == Ok(true)).map(|it| it.node).collect();
-    heirs.sort_by_key(|heir| heir.incarnation);
-    heirs
+    let mut successors: Vec<_> = answers.into_iter().filter(|it| it.answer == Ok(true)).map(|it| it.node).collect();
+    successors.sort_by_key(|successor| successor.incarnation);
+    successors
 }
 
-async fn is_empty(repeaters: &[Arc<Repeater>]) -> bool {
-    let log = &repeaters[0].log;
+async fn is_empty(republishers: &[Arc<Republisher>]) -> bool {
+    let log = &republishers[0].log;
     // A full disk never syncs.
     let _ = tokio::time::timeout(DEADLINE, log.flush()).await;
-    repeaters.iter().all(|repeater| repeater.queue.lock().cursor() >= log.end())
+    republishers.iter().all(|republisher| republisher.queue.lock().cursor() >= log.end())
 }
 
 fn report_kept(logs: &Logs) {
@@ -78,20 +78,23 @@ fn report_kept(logs: &Logs) {
     }
 }
 
-/// Sends the ticks of one log, and moves its cursors past those that the heir has.
-async fn send(logs: &Logs, repeaters: &[Arc<Repeater>], heir: &NodeId) -> Result<(), String> {
-    let first = &repeaters[0];
-    let cursors = repeaters.iter().map(|repeater| (repeater.delay, repeater.queue.lock().cursor())).collect();
+/// Sends the ticks of one log, and moves its cursors past those that the successor has.
+async fn send(logs: &Logs, republishers: &[Arc<Republisher>], successor: &NodeId) -> Result<(), String> {
+    let first = &republishers[0];
+    let cursors =
+        republishers.iter().map(|republisher| (republisher.delay, republisher.queue.lock().cursor())).collect();
     let mut waiting = WaitingTicks::new(&first.log, logs.delays.clone(), cursors);
     let handover = fastrand::u64(1..);
     let request = |position, block| {
-        let now_us = repeaters.iter().map(|repeater| repeater.now_us(&logs.core.market)).min().unwrap_or_default();
+        let now_us =
+            republishers.iter().map(|republisher| republisher.now_us(&logs.core.market)).min().unwrap_or_default();
         HandedTicks { handover, position, now_us, block }
     };
-    // An empty block comes first, so that the heir can compare the clocks without the time that ticks take.
-    deliver(logs, heir, &request(0, Block { records: 0, payload: Vec::new() })).await?;
+    // An empty block comes first, so that the successor can compare the clocks without the time that a full block
+    // spends in transit.
+    deliver(logs, successor, &request(0, Block { records: 0, payload: Vec::new() })).await?;
 
-    let copies: Vec<_> = repeaters.iter().flat_map(|repeater| repeater.queue.lock().symbols()).collect();
+    let copies: Vec<_> = republishers.iter().flat_map(|republisher| republisher.queue.lock().symbols()).collect();
     let mut has_hole = false;
     let mut position = 0;
     loop {
@@ -103,14 +106,15 @@ async fn send(logs: &Logs, repeaters: &[Arc<Repeater>], heir: &NodeId) -> Result
         let next_us = block.is_some().then_some(waiting.read_us());
         if let Some(block) = block {
             let records = Position::from(block.records);
-            deliver(logs, heir, &request(position, block)).await?;
+            deliver(logs, successor, &request(position, block)).await?;
             counter!(HANDED_OVER).increment(records);
             position += records;
         }
 
-        // The drain can end at any time, and this node must then not publish the heir's ticks after its restart.
-        for repeater in repeaters {
-            has_hole |= repeater.skip_to(waiting.position(), next_us).await;
+        // The cursors move after each block. The drain can end at any time, and after a restart this node must not
+        // publish ticks that the successor has.
+        for republisher in republishers {
+            has_hole |= republisher.skip_to(waiting.position(), next_us).await;
         }
         if next_us.is_none() {
             break;
@@ -123,11 +127,11 @@ async fn send(logs: &Logs, repeaters: &[Arc<Repeater>], heir: &NodeId) -> Result
     Ok(())
 }
 
-/// Sends a block a second time if it may have arrived, because another heir would publish its ticks again.
-async fn deliver(logs: &Logs, heir: &NodeId, ticks: &HandedTicks) -> Result<(), String> {
-    let mut answer = logs.core.peers.ask(heir, ticks, DEADLINE).await;
+/// Sends a block a second time if it may have arrived, because another successor would publish its ticks again.
+async fn deliver(logs: &Logs, successor: &NodeId, ticks: &HandedTicks) -> Result<(), String> {
+    let mut answer = logs.core.peers.ask(successor, ticks, DEADLINE).await;
     if answer.is_err_and(CallError::may_have_arrived) {
-        answer = logs.core.peers.ask(heir, ticks, DEADLINE).await;
+        answer = logs.core.peers.ask(successor, ticks, DEADLINE).await;
     }
     match answer {
         Ok(true) => Ok(()),

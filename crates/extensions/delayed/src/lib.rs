@@ -1,20 +1,29 @@
-//! Delayed data: each node publishes the ticks of its own log again, under the names of their copies, when their delay has passed.
+//! Delayed data lets users without a real-time entitlement see a symbol some minutes later. For each live symbol, there
+//! is a *delayed copy* under another name, with its own ticker, trades and bars. `docs/delayed-data.md` describes it for
+//! users.
 //!
-//! The rules are in the module `delay` of the crate `sinks`, and those of checkpoints in the market. Here, one
-//! [`Repeater`] for each log and delay runs them. A draining node [hands its waiting ticks over](handover).
+//! The tick log serves as the queue, so a long delay needs no memory and survives a restart:
+//!
+//! - Each node reads its own log, with one `Republisher` for each delay, and publishes the ticks for their copies when
+//!   they are due. The crate `delay-rules` decides when that is.
+//! - A symbol can move between nodes, so its ticks can be in several logs. In `logs`, the nodes agree on their order.
+//! - If ticks are lost, the copy gets a gap, and is repaired from a *checkpoint*: the whole state of the live symbol,
+//!   which its owner writes to the tick log on request. The market has the rules for checkpoints.
+//! - In `handover`, a draining node gives the ticks that still wait to another node.
 
 #![allow(missing_docs, missing_debug_implementations, reason = "only the crates of a node use these items")]
 
 mod handover;
 mod logs;
-pub mod metrics;
-mod repeater;
+mod metrics;
+mod republisher;
 pub mod wire;
 
 use std::{collections::BTreeMap, future::ready, sync::Arc, time::Duration};
 
 use ::metrics::gauge;
 use futures_util::future::BoxFuture;
+use tickwire_delay_rules::LogState;
 use tickwire_node::{
     Node,
     extension::{Extension, Phase, Registry},
@@ -22,17 +31,15 @@ use tickwire_node::{
 };
 use tickwire_pubsub::{requests::Handlers, ticks_every};
 use tickwire_runtime::lifecycle::Check;
-use tickwire_sinks::{LogState, log::TickLog};
+use tickwire_sinks::log::TickLog;
 
-#[cfg(doc)]
-use self::repeater::Repeater;
 use self::{
     logs::Logs,
     wire::{DelayRequest, HandedTicks},
 };
 
 /// How often a node asks which of its peers are there, and for the checkpoints that its copies need.
-const ROLL_CALL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How often a node logs the checkpoints that are due.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_millis(100);
@@ -40,9 +47,11 @@ const CHECKPOINT_INTERVAL: Duration = Duration::from_millis(100);
 #[derive(Debug)]
 struct Delayed(Arc<Logs>);
 
-/// Does nothing without `market.delay`.
+/// Adds the extension to a node. Without `market.delay`, it only describes its metrics.
 pub fn register(log: Option<&TickLog>, node: &Node, registry: &mut Registry) -> std::io::Result<()> {
-    let delays = &node.settings.load().extra.delays;
+    metrics::describe();
+
+    let delays = &node.settings.load().config.delays;
     let Some(log) = log.filter(|_| !delays.is_empty()) else { return Ok(()) };
     let logs = Logs::open(Arc::clone(&node.core), log, delays).map_err(std::io::Error::other)?;
     registry.extensions.push(Arc::new(Delayed(Arc::new(logs))));
@@ -76,16 +85,16 @@ impl Extension for Delayed {
 
 impl Observable for Delayed {
     fn checks(&self) -> Vec<Check> {
-        let problem = self.0.repeaters().iter().find_map(|repeater| repeater.problem(&self.0.core.market));
+        let problem = self.0.republishers().iter().find_map(|republisher| republisher.problem(&self.0.core.market));
         vec![Check::optional("delayed data", problem)]
     }
 
-    /// A repeater that hangs could not set its own gauge.
+    /// A republisher that hangs could not set its own gauge.
     fn metrics(&self, _: &mut String) {
         let mut lags = BTreeMap::<Duration, Duration>::new();
-        for repeater in self.0.repeaters() {
-            let lag = lags.entry(repeater.delay).or_default();
-            *lag = repeater.lateness(&self.0.core.market).max(*lag);
+        for republisher in self.0.republishers() {
+            let lag = lags.entry(republisher.delay).or_default();
+            *lag = republisher.lateness(&self.0.core.market).max(*lag);
         }
         for (delay, lag) in lags {
             gauge!(metrics::LAG, "delay" => delay.as_secs().to_string()).set(lag);
@@ -101,43 +110,44 @@ impl Delayed {
             let mut listed = Arc::default();
             let mut ticks = ticks_every(CHECKPOINT_INTERVAL);
             while cancel.run_until_cancelled(ticks.tick()).await.is_some() {
-                let instruments = Arc::clone(&settings.load().extra.instruments);
+                let instruments = Arc::clone(&settings.load().config.instruments);
                 if !Arc::ptr_eq(&listed, &instruments) {
-                    logs.list(&instruments);
+                    logs.apply_instruments(&instruments);
                 }
                 listed = instruments;
                 logs.core.market.log_checkpoints();
             }
         });
         node.supervise("tick logs of peers", &self.0, async |logs, cancel| {
-            let mut ticks = ticks_every(ROLL_CALL);
+            let mut ticks = ticks_every(POLL_INTERVAL);
             while cancel.run_until_cancelled(ticks.tick()).await.is_some() {
-                cancel.run_until_cancelled(logs.call_roll()).await;
+                cancel.run_until_cancelled(logs.poll_peers()).await;
                 logs.remove_published().await;
             }
         });
     }
 
-    /// A node that retires must not keep a tick. Without an heir, it waits until it has published them all.
+    /// A node that retires must not keep a tick. Without a successor, it waits until it has published them all.
     async fn finish(&self) {
         if self.0.is_stopped() {
             while *self.0.own_state.lock() != LogState::Finished {
-                tokio::time::sleep(ROLL_CALL).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
                 handover::leave(&self.0, false).await;
             }
             return;
         }
 
         self.0.main.flush().await;
-        let ends: Vec<_> = self.0.repeaters().into_iter().map(|repeater| (repeater.log.end(), repeater)).collect();
+        let ends: Vec<_> =
+            self.0.republishers().into_iter().map(|republisher| (republisher.log.end(), republisher)).collect();
         let mut ticks = ticks_every(Duration::from_millis(100));
-        while ends.iter().any(|(end, repeater)| repeater.queue.lock().cursor() < *end) {
+        while ends.iter().any(|(end, republisher)| republisher.queue.lock().cursor() < *end) {
             ticks.tick().await;
         }
 
         self.0.stop().await;
         *self.0.own_state.lock() = LogState::Finished;
         // The other nodes must hear this, or they would mark gaps.
-        tokio::time::sleep(2 * ROLL_CALL).await;
+        tokio::time::sleep(2 * POLL_INTERVAL).await;
     }
 }

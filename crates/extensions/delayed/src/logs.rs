@@ -1,5 +1,5 @@
-//! The logs that feed the copies: those of this node with their repeaters, and those of the other nodes as it sees
-//! them.
+//! The tick logs from which the delayed copies get their ticks: those on this node, and what it knows about those of
+//! its peers.
 
 use std::{
     sync::Arc,
@@ -7,19 +7,17 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use tickwire_delay_rules::{AbsentLogs, DelayReader, Inheritance, LogState, TickPlace};
 use tickwire_market::{Delays, Instruments, Moment, Symbol};
 use tickwire_node::Core;
 use tickwire_pubsub::{NodeId, RequestError, requests::CallError};
 use tickwire_runtime::telemetry;
-use tickwire_sinks::{
-    AbsentLogs, DelayReader, Inheritance, LogState, TickPlace,
-    log::{LogError, TickLog},
-};
+use tickwire_sinks::log::{LogError, TickLog};
 use tokio::task::spawn_blocking;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
-    repeater::Repeater,
+    republisher::Republisher,
     wire::{DelayAnswer, DelayRequest},
 };
 
@@ -37,7 +35,7 @@ pub(super) struct Logs {
     pub(super) core: Arc<Core>,
     pub(super) delays: Delays,
     pub(super) main: TickLog,
-    own: Vec<Arc<Repeater>>,
+    own: Vec<Arc<Republisher>>,
     pub(super) inherited: Mutex<Vec<InheritedLog>>,
     pub(super) own_state: Mutex<LogState>,
     absent: Mutex<AbsentLogs>,
@@ -50,7 +48,7 @@ pub(super) struct Logs {
 pub(super) struct InheritedLog {
     pub(super) id: u64,
     pub(super) log: TickLog,
-    pub(super) repeaters: Vec<Arc<Repeater>>,
+    pub(super) republishers: Vec<Arc<Republisher>>,
     pub(super) written_at: Instant,
     stop: CancellationToken,
 }
@@ -63,7 +61,7 @@ impl Logs {
             core,
             delays: delays.clone(),
             main: main.clone(),
-            own: open_repeaters(main, delays, 0)?,
+            own: open_republishers(main, delays, 0)?,
             inherited: Mutex::default(),
             own_state: Mutex::new(LogState::Running),
             absent: Mutex::default(),
@@ -78,44 +76,45 @@ impl Logs {
     /// The same for one inherited log.
     pub(super) fn open_inherited(&self, inheritance: Inheritance) -> Result<InheritedLog, LogError> {
         let log = inheritance.open(&self.main)?;
-        let repeaters = open_repeaters(&log, &self.delays, inheritance.lead_us)?;
+        let republishers = open_republishers(&log, &self.delays, inheritance.lead_us)?;
         Ok(InheritedLog {
             id: inheritance.id,
             log,
-            repeaters,
+            republishers,
             written_at: Instant::now(),
             stop: self.stop.child_token(),
         })
     }
 
     pub(super) fn start(self: &Arc<Self>) {
-        self.own.iter().for_each(|repeater| self.run(repeater, &self.stop));
+        self.own.iter().for_each(|republisher| self.run(republisher, &self.stop));
         self.inherited.lock().iter().for_each(|inherited| self.start_inherited(inherited));
     }
 
     pub(super) fn start_inherited(self: &Arc<Self>, inherited: &InheritedLog) {
-        inherited.repeaters.iter().for_each(|repeater| self.run(repeater, &inherited.stop));
+        inherited.republishers.iter().for_each(|republisher| self.run(republisher, &inherited.stop));
     }
 
-    fn run(self: &Arc<Self>, repeater: &Arc<Repeater>, stop: &CancellationToken) {
-        if !repeater.begin() {
+    fn run(self: &Arc<Self>, republisher: &Arc<Republisher>, stop: &CancellationToken) {
+        if !republisher.begin() {
             return;
         }
-        let part = (Arc::clone(self), Arc::clone(repeater), stop.clone());
-        self.core.supervise("delayed ticks", &part, async |(logs, repeater, stop), cancel| {
-            logs.running.track_future(repeater.run(&logs, &stop)).await;
+        let part = (Arc::clone(self), Arc::clone(republisher), stop.clone());
+        self.core.supervise("delayed ticks", &part, async |(logs, republisher, stop), cancel| {
+            logs.running.track_future(republisher.run(&logs, &stop)).await;
             drop(logs);
             cancel.cancelled().await;
         });
     }
 
-    /// The repeaters of all logs of this node. Those of one log are neighbours.
-    pub(super) fn repeaters(&self) -> Vec<Arc<Repeater>> {
+    /// The republishers of all logs on this node. Those of the same log are next to each other.
+    pub(super) fn republishers(&self) -> Vec<Arc<Republisher>> {
         let inherited = self.inherited.lock();
-        inherited.iter().flat_map(|it| &it.repeaters).chain(&self.own).cloned().collect()
+        inherited.iter().flat_map(|it| &it.republishers).chain(&self.own).cloned().collect()
     }
 
-    /// This must happen while the node is in its cluster. Afterwards, it would take the copies for its own symbols.
+    /// Stops publishing. Call it before the node leaves its cluster, because it would then consider itself the owner of
+    /// all copies.
     pub(super) async fn stop(&self) {
         self.stop.cancel();
         self.running.close();
@@ -137,16 +136,16 @@ impl Logs {
         let is_finished = *self.own_state.lock() == LogState::Finished;
         let is_done = |it: &mut InheritedLog| {
             (is_finished || it.written_at.elapsed() > HANDOVER_PAUSE_MAX)
-                && it.repeaters.iter().all(|repeater| repeater.queue.lock().cursor() >= it.log.end())
+                && it.republishers.iter().all(|republisher| republisher.queue.lock().cursor() >= it.log.end())
         };
         let done: Vec<_> = self.inherited.lock().extract_if(.., is_done).collect();
 
-        for InheritedLog { log, repeaters, stop, .. } in done {
+        for InheritedLog { log, republishers, stop, .. } in done {
             stop.cancel();
-            for repeater in repeaters {
-                repeater.ended().await;
-                // Its task keeps it until the node ends, so it must not keep its memory.
-                repeater.skip_to(log.end(), None).await;
+            for republisher in republishers {
+                republisher.ended().await;
+                // Its task holds it until the node ends, so its queue is emptied to free the memory.
+                republisher.skip_to(log.end(), None).await;
             }
             if let Ok(Err(error)) = spawn_blocking(move || Inheritance::remove(&log)).await {
                 tracing::warn!(%error, "cannot delete the delayed ticks of another node");
@@ -163,23 +162,23 @@ impl Logs {
         DelayAnswer { held_back: self.held_back(request, None), state: *self.own_state.lock() }
     }
 
-    /// The index of the first arrival that a log holds back, other than that of the repeater.
-    pub(super) async fn held_back_by_others(&self, asker: &Repeater, arrivals: Vec<TickPlace>) -> Option<usize> {
+    /// The index of the first arrival that must wait for another log, on this node or on a peer.
+    pub(super) async fn held_back_by_others(&self, asker: &Republisher, arrivals: Vec<TickPlace>) -> Option<usize> {
         let request = DelayRequest { delay: asker.delay, arrivals, ..DelayRequest::default() };
-        // A handover moves ticks from another node to this one, so they are never missed in this order.
+        // The peers are asked first, so that ticks are not missed if a peer hands them to this node in between.
         let elsewhere = self.ask(&request).await;
         elsewhere.into_iter().chain(self.held_back(&request, Some(asker))).min()
     }
 
-    fn held_back(&self, request: &DelayRequest, asker: Option<&Repeater>) -> Option<usize> {
-        let is_other = |it: &&Arc<Repeater>| asker.is_none_or(|asker| !std::ptr::eq(asker, Arc::as_ptr(it)));
-        let repeaters = self.repeaters();
-        let others = repeaters.iter().filter(|it| it.delay == request.delay).filter(is_other);
+    fn held_back(&self, request: &DelayRequest, asker: Option<&Republisher>) -> Option<usize> {
+        let is_other = |it: &&Arc<Republisher>| asker.is_none_or(|asker| !std::ptr::eq(asker, Arc::as_ptr(it)));
+        let republishers = self.republishers();
+        let others = republishers.iter().filter(|it| it.delay == request.delay).filter(is_other);
         others.filter_map(|it| it.queue.lock().held_back(&request.arrivals)).min()
     }
 
-    /// Learns which peers are there, and tells the owners of originals which copies need a checkpoint.
-    pub(super) async fn call_roll(&self) {
+    /// Learns which peers are present, and tells the owners of live symbols which of their copies need a checkpoint.
+    pub(super) async fn poll_peers(&self) {
         let disturbed = self.core.market.take_disturbed_copies();
         self.core.market.request_checkpoints(&disturbed);
 
@@ -223,7 +222,7 @@ impl Logs {
         arrivals.into_iter().filter(|it| absent.may_lack_ticks_before(it.accepted_us)).map(|it| it.symbol).collect()
     }
 
-    /// Marks the bars and days of copies, wherever they are. Their owners then ask for checkpoints.
+    /// Marks a gap in the bars and trading days of these copies, on all nodes. Their owners then ask for checkpoints.
     pub(super) async fn mark_gaps(&self, mut copies: Vec<Symbol>) {
         copies.sort_unstable();
         copies.dedup();
@@ -233,8 +232,9 @@ impl Logs {
         }
     }
 
-    /// A new instruments file can give a symbol its first copy, or another delay, whose reader has passed some ticks.
-    pub(super) fn list(&self, instruments: &Instruments) {
+    /// Applies a new instruments file. It can give a symbol its first copy, or another delay, whose reader has already
+    /// passed some of its ticks. Such copies get a gap and a checkpoint.
+    pub(super) fn apply_instruments(&self, instruments: &Instruments) {
         let changed = self.delays.list(instruments);
         let copies: Vec<_> = changed.iter().filter_map(|symbol| self.delays.copy_of(symbol.as_str())).collect();
         self.mark_own_gaps(&copies);
@@ -250,7 +250,7 @@ impl Logs {
     }
 }
 
-fn open_repeaters(log: &TickLog, delays: &Delays, lead_us: u64) -> Result<Vec<Arc<Repeater>>, LogError> {
+fn open_republishers(log: &TickLog, delays: &Delays, lead_us: u64) -> Result<Vec<Arc<Republisher>>, LogError> {
     let readers = DelayReader::open_all(log, delays, Moment::now().unix_us)?;
-    Ok(readers.into_iter().map(|reader| Arc::new(Repeater::new(log, reader, lead_us))).collect())
+    Ok(readers.into_iter().map(|reader| Arc::new(Republisher::new(log, reader, lead_us))).collect())
 }

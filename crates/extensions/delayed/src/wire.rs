@@ -4,16 +4,14 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use prost::Message as _;
+use tickwire_delay_rules::{LogState, TickPlace};
 use tickwire_market::Symbol;
 use tickwire_proto::mesh::{v1 as pb, v1::server_delay_request::Arrival};
 use tickwire_pubsub::{
     Lane,
     requests::{Request, write_message},
 };
-use tickwire_sinks::{
-    LogState, TickPlace,
-    log::{Position, block::Block},
-};
+use tickwire_sinks::log::{Position, block::Block};
 
 /// An empty request only asks for the state of the node.
 #[derive(Debug, Default)]
@@ -23,7 +21,7 @@ pub struct DelayRequest {
     pub(super) arrivals: Vec<TickPlace>,
     /// Copies whose bars lack ticks.
     pub(super) gaps: Vec<Symbol>,
-    /// Copies that need a checkpoint of their original.
+    /// Copies that need a checkpoint of their live symbol.
     pub(super) checkpoints: Vec<Symbol>,
     /// Whether the sender has handed all its ticks over.
     pub(super) is_finished: bool,
@@ -34,9 +32,9 @@ pub struct DelayRequest {
 pub struct HandedTicks {
     /// The same random number in all requests for one log.
     pub(super) handover: u64,
-    /// The number of ticks in the earlier ones.
+    /// The number of ticks in the earlier requests.
     pub(super) position: Position,
-    /// The clock by which the ticks become due.
+    /// The sender's time, by the clock that decides when the ticks are due.
     pub(super) now_us: i64,
     pub(super) block: Block,
 }

@@ -53,7 +53,7 @@ async fn run(
     let own = rewind.clone().run(Arc::clone(&pipelines.sources), Arc::clone(&pipelines.sinks));
     let answers = state.peers.ask_all(&rewind, own, DEADLINE).await;
     let mut nodes: Vec<_> = answers.into_iter().map(node_result).collect();
-    // Other nodes read the partitions of a lost one, but not its tick log.
+    // Other nodes take over the partitions of a lost node, but not its tick log, so its sinks cannot be rewound.
     let lost = state
         .departures
         .rows(Instant::now())

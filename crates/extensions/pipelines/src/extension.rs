@@ -11,14 +11,15 @@ use tickwire_node::{
 use tickwire_pubsub::requests::Handlers;
 use tickwire_runtime::lifecycle::Tasks;
 use tickwire_sinks::{
-    SessionLog, SinkSource,
     log::TickLog,
-    sink::{Connect, NodeValues, SinkParts, Sinks},
+    session_log::SessionLog,
+    sink::{Connect, NodeValues, SinkParts, Sinks, What},
 };
 use tickwire_sources::{SourceSeams, Sources};
 use tokio::task::spawn_blocking;
 
-use super::{admin, rewind::Rewind, session_records::SessionRecords, sink_bars};
+use super::{Logs, admin, metrics, rewind::Rewind, session_records::SessionRecords, sink_bars};
+use crate::settings::PipelineSettings;
 
 #[derive(Debug)]
 pub(super) struct Pipelines {
@@ -30,14 +31,13 @@ pub(super) struct Pipelines {
     sessions: Option<SessionRecords>,
 }
 
+/// Adds the feeds from message brokers, the sinks, `POST /rewind` and their metrics to a node.
+///
 /// The sinks run among the `root` tasks, because a drain waits for them while the other tasks end.
-pub fn register(
-    tick_log: Option<TickLog>,
-    session_log: Option<SessionLog>,
-    root: &Tasks,
-    node: &Node,
-    registry: &mut Registry,
-) {
+pub fn register(logs: Logs, root: &Tasks, node: &Node, registry: &mut Registry) {
+    metrics::describe();
+
+    let Logs { ticks: tick_log, sessions: session_log } = logs;
     let values = NodeValues {
         market: node.market.clone(),
         bars: node.quotes.bars.clone(),
@@ -45,16 +45,15 @@ pub fn register(
     };
     let parts = SinkParts {
         log: tick_log.clone(),
+        session_log: session_log.clone(),
         market: Arc::new(values),
+        bar_origin: sink_bars::origin(&node.bars),
         connect: Connect::default(),
         clock: Clock::system(),
     };
     let sinks = Arc::new(Sinks::new(parts, root.tracker().clone(), root.cancelled().clone()));
-    sink_bars::connect(&sinks, &node.bars);
-    let sessions =
-        session_log.map(|log| SessionRecords { log: Arc::new(log), node: Arc::clone(&node.peers.local().name) });
+    let sessions = session_log.map(|log| SessionRecords { log, node: Arc::clone(&node.peers.local().name) });
     if let Some(sessions) = &sessions {
-        sinks.read_sessions_from(Arc::clone(&sessions.log));
         node.user_sessions.recorder.get_or_init(|| Box::new(sessions.clone()));
         node.supervise("session records", sessions, SessionRecords::run);
     }
@@ -65,8 +64,8 @@ pub fn register(
         cancel: node.lifecycle.backend.cancelled().clone(),
         clock: Clock::system(),
     });
-    let folder = tick_log.as_ref().map(TickLog::folder).or_else(|| node.persistence.folder());
-    let sources = Arc::new(sources.with_bookmarks(folder.map(|folder| folder.join("bookmarks.json"))));
+    let directory = tick_log.as_ref().map(TickLog::directory).or_else(|| node.persistence.data_directory());
+    let sources = Arc::new(sources.with_bookmarks(directory.map(|directory| directory.join("bookmarks.json"))));
     let pipelines = Arc::new(Pipelines { sources, tick_log, sinks, sessions });
     registry.admin.push(admin::routes(Arc::clone(&pipelines)));
     registry.extensions.push(pipelines);
@@ -76,8 +75,9 @@ impl Extension for Pipelines {
     fn enter<'a>(&'a self, phase: Phase<'a>, node: &'a Arc<Node>) -> BoxFuture<'a, ()> {
         Box::pin(async move {
             let settings = node.settings.load();
+            let pipelines = settings.config.extension::<PipelineSettings>();
             let departure = &node.lifecycle.departure;
-            let replace_sources = || self.sources.replace_with_options(&settings.extra.sources);
+            let replace_sources = || self.sources.replace(&pipelines.sources, tickwire_connectors::connector);
             if let Some(sessions) = &self.sessions
                 && matches!(phase, Phase::Retiring | Phase::Left(_) | Phase::Ended)
             {
@@ -89,7 +89,7 @@ impl Extension for Pipelines {
             }
             match phase {
                 // A new sink must not skip the first quote.
-                Phase::Loaded | Phase::Reloading => self.sinks.run_only(&settings.extra.sinks).await,
+                Phase::Loaded | Phase::Reloading => self.sinks.replace(&pipelines.sinks).await,
                 Phase::Joined => {
                     node.supervise("feeds from brokers", &self.sources, |sources, _| sources.run());
                     replace_sources().await;
@@ -134,11 +134,12 @@ impl Pipelines {
         let status = self.sinks.status();
         let is_done = |name: &str| status.iter().any(|sink| sink.name == name && sink.lag_ticks == Some(0));
         let settings = node.settings.load();
-        let mut with_cursor = settings.extra.sinks.iter().filter(|sink| match sink.source {
-            SinkSource::Quotes | SinkSource::Trades | SinkSource::Fields => self.tick_log.is_some(),
-            SinkSource::Sessions => self.sessions.is_some(),
-            SinkSource::Latest | SinkSource::Bars(_) => false,
+        let sinks = &settings.config.extension::<PipelineSettings>().sinks;
+        let mut with_cursor = sinks.iter().filter(|sink| match sink.what {
+            What::Quotes | What::Trades | What::Fields => self.tick_log.is_some(),
+            What::Sessions => self.sessions.is_some(),
+            What::Latest | What::Bars(_) => false,
         });
-        with_cursor.any(|sink| !is_done(&sink.config.name))
+        with_cursor.any(|sink| !is_done(&sink.name))
     }
 }

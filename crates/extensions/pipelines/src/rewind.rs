@@ -18,12 +18,12 @@ pub enum StreamKind {
     Sink,
 }
 
-/// The order of an operator.
+/// An operator's request to move a feed or a sink.
 #[derive(Debug, Clone)]
 pub struct Rewind {
     pub kind: StreamKind,
     pub name: String,
-    /// The lowest number is the oldest record, and the highest is the next one.
+    /// `i64::MIN` means the oldest record, and `i64::MAX` the next new one.
     pub time_us: i64,
 }
 

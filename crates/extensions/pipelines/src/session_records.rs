@@ -4,10 +4,16 @@ use std::{sync::Arc, time::Duration};
 
 use tickwire_access::sessions::{SessionOrigin, SessionRecorder};
 use tickwire_auth::Principal;
-use tickwire_runtime::{lifecycle::Stop, metrics, telemetry};
-use tickwire_sinks::{SessionClient, SessionLog, log::LogError, sink::Sinks};
+use tickwire_runtime::{lifecycle::Stop, telemetry};
+use tickwire_sinks::{
+    log::LogError,
+    session_log::{SessionClient, SessionLog},
+    sink::Sinks,
+};
 use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
+
+use crate::metrics;
 
 /// A crash loses the records of at most this time.
 const WRITE_EVERY: Duration = Duration::from_millis(100);
@@ -59,8 +65,7 @@ impl SessionRecords {
         id
     }
 
-    /// Call it when the node ends. It cannot know whether its directory outlives it, so any record that is left is an
-    /// error.
+    /// Call it when the node ends. Its data directory may be deleted with it, so any unsent record is an error.
     pub(super) fn report_undelivered(&self, sinks: &Sinks, stop: &Stop) {
         let records = self.log.unwritten();
         if records > 0 {

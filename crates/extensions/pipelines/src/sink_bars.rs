@@ -8,18 +8,19 @@ use tickwire_market::{
     Symbol,
     bars::{AnyBar, BarPrice, BarsQuery},
 };
-use tickwire_sinks::{BarOrigin, StoredBars, sink::Sinks};
+use tickwire_sinks::sink::{BarOrigin, StoredBars};
 use tickwire_storage::{bar_history::BarArchive, persistence::Persistence};
 use tickwire_store::{Change, StoreError, StoreStamp};
 use tokio::runtime::Handle;
 
-/// Followed by the name of a sink. The stamp of the empty row says until when it has sent everything, so the latest time stays.
+/// The prefix of the key with a sink's progress. The row is empty, and its version is the time up to which the sink has
+/// sent all bars. The store keeps the highest version, so that time never goes back.
 const SINKS: &[u8] = b"sink/";
 
-/// Call it before the sinks start.
-pub(crate) fn connect(sinks: &Sinks, reader: &Arc<BarArchive>) {
+/// Where the sinks of a node find the bars that have left its memory.
+pub(crate) fn origin(reader: &Arc<BarArchive>) -> BarOrigin {
     let store = reader.persistence.is_configured().then(|| Arc::new(Archive(Arc::clone(reader))) as _);
-    BarOrigin { store, is_single_node: reader.peers.is_single_node() }.give_to(sinks);
+    BarOrigin { store, is_single_node: reader.peers.is_single_node() }
 }
 
 #[derive(Debug)]

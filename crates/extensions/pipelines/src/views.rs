@@ -1,4 +1,4 @@
-//! What operators see of the feeds from brokers, the tick log and the sinks.
+//! What operators see of the feeds from message brokers, the tick log and the sinks.
 
 use futures_util::future::BoxFuture;
 use serde_json::json;
@@ -50,7 +50,7 @@ impl Observable for Pipelines {
     }
 }
 
-/// A feed from a broker never gives up, so it never makes the node unready.
+/// A feed from a message broker never gives up, so it never makes the node unready.
 fn source_check(feed: &SourceStatus) -> Check {
     let works = matches!(feed.state, SourceState::Reading | SourceState::Standby);
     let cause = feed.last_error.as_ref().map(|error| format!(": {error}")).unwrap_or_default();

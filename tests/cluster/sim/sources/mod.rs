@@ -10,7 +10,7 @@ use tickwire_market::{PartitionMutation, PublisherMark, Quote, QuoteFields, Symb
 use tickwire_sources::SourceMutation;
 
 pub(crate) use self::topic::Topic;
-use self::topic::{OLDER, PARTITIONS, PLAIN};
+use self::topic::{PARTITIONS, PLAIN, REPLACED};
 use crate::{
     any_seed::try_all,
     mutations::{Found, check_found},
@@ -212,12 +212,12 @@ fn lost_end(seed: u64) -> u64 {
 /// Some owners have no feed and no log, and one of them is replaced.
 fn rollout(seed: u64) -> u64 {
     with_topic(seed, Start::Oldest, async |world, topic| {
-        start(world, &["a", OLDER, PLAIN]).await;
+        start(world, &["a", REPLACED, PLAIN]).await;
         produce(world, topic, 40..80).await;
         if world.random.bool() {
-            world.drain(OLDER).await;
+            world.drain(REPLACED).await;
         } else {
-            world.crash(OLDER);
+            world.crash(REPLACED);
         }
         world.start("b");
         produce(world, topic, 40..80).await;

@@ -22,11 +22,9 @@ use crate::world::SYMBOLS;
 const NAME: &str = "quotes";
 pub(super) const PARTITIONS: u32 = 4;
 
-/// The name of a node that does not understand announcements.
-pub(crate) const OLDER: &str = "old";
-
-/// The name of a node that has neither the feed nor a tick log.
+/// The names of the nodes that have neither the feed nor a tick log.
 pub(crate) const PLAIN: &str = "plain";
+pub(crate) const REPLACED: &str = "replaced";
 
 /// Each record is a quote whose bid is its number.
 #[derive(Debug)]
@@ -95,7 +93,7 @@ impl Topic {
         ended: &CancellationToken,
         tasks: &mut JoinSet<()>,
     ) -> Option<Arc<dyn TickRecorder>> {
-        if [OLDER, PLAIN].contains(&node) {
+        if [REPLACED, PLAIN].contains(&node) {
             return None;
         }
         let log = Arc::new(Log::default());
@@ -112,9 +110,6 @@ impl Topic {
         tasks: &mut JoinSet<()>,
     ) -> Option<Arc<Sources>> {
         let name = Arc::clone(&peers.local().name);
-        if &*name == OLDER {
-            return None;
-        }
         let seams =
             SourceSeams { market: market.clone(), peers, clock, tasks: TaskTracker::new(), cancel: ended.clone() };
         let sources = Arc::new(Sources::new(seams));
@@ -122,7 +117,7 @@ impl Topic {
         let mut config = SourceConfig::new(NAME.to_owned(), connection, vec![NAME.to_owned()]);
         config.ack = Ack::Logged;
         config.start = self.start;
-        let configs = if &*name == PLAIN { Vec::new() } else { vec![config] };
+        let configs = if [REPLACED, PLAIN].contains(&&*name) { Vec::new() } else { vec![config] };
         let broker = if &*name == "a" { &self.client_of_a } else { &self.broker }.clone();
         let running = Arc::clone(&sources);
         let is_configured = self.is_configured.clone();

@@ -1,4 +1,4 @@
-//! The clients of the real brokers. Each has its cargo feature.
+//! The clients of the real message brokers. Each has its cargo feature.
 
 mod files;
 #[cfg(feature = "kafka")]
@@ -17,22 +17,19 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 
 use self::timeout::{Timed, within_timeout};
-use crate::{BrokerError, BrokerKind, Connection, ConnectionOptions, ConnectionSettings};
+use crate::{BrokerError, BrokerKind, Connection, ConnectionSettings};
 
-/// The name of the connection in the broker's lists and logs.
+/// The name of the connection in the message broker's lists and logs.
 const CLIENT_NAME: &str = "tickwire";
 
-pub(crate) async fn connect(
-    settings: &ConnectionSettings,
-    options: &ConnectionOptions,
-) -> Result<Arc<dyn Connection>, BrokerError> {
+pub(crate) async fn connect(settings: &ConnectionSettings) -> Result<Arc<dyn Connection>, BrokerError> {
     let attempt: BoxFuture<'_, Result<Arc<dyn Connection>, BrokerError>> = match settings.kind {
         #[cfg(feature = "kafka")]
-        BrokerKind::Kafka => Box::pin(kafka::connect(settings, options)),
+        BrokerKind::Kafka => Box::pin(kafka::connect(settings)),
         #[cfg(feature = "nats")]
-        BrokerKind::Nats => Box::pin(nats::connect(settings, options)),
+        BrokerKind::Nats => Box::pin(nats::connect(settings)),
         #[cfg(feature = "rabbitmq")]
-        BrokerKind::RabbitMq => Box::pin(rabbitmq::connect(settings, options)),
+        BrokerKind::RabbitMq => Box::pin(rabbitmq::connect(settings)),
         #[cfg(not(all(feature = "kafka", feature = "nats", feature = "rabbitmq")))]
         other => return Err(other.not_built()),
     };

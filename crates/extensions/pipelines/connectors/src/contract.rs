@@ -1,4 +1,5 @@
-//! The behaviour that all brokers share. tests/extensions/streams runs it with each real broker, and otherwise it runs with the one in memory.
+//! The behaviour that all message brokers share. tests/extensions/streams runs it with each real message broker, and
+//! otherwise it runs with the one in memory.
 
 use std::{env, sync::Arc};
 
@@ -6,7 +7,7 @@ use crate::{memory::MemoryBroker, *};
 
 const GROUP: &str = "contract group";
 
-/// A broker with an empty topic of one partition, which accepts no value of 2 MB.
+/// A message broker with an empty topic of one partition, which accepts no value of 2 MB.
 struct Subject {
     connector: Arc<dyn Connector>,
     topic: String,
@@ -23,12 +24,10 @@ impl Subject {
             return Self { connector: Arc::new(broker), topic: "quotes".to_owned(), destination: "quotes".to_owned() };
         };
         let [kind, server, topic, destination] = words.split(' ').collect::<Vec<_>>()[..] else { panic!("{words}") };
-        let settings = ConnectionSettings::new(BrokerKind::named(kind).unwrap(), vec![server.to_owned()]);
-        Self {
-            connector: connector(&settings, &Default::default()).unwrap(),
-            topic: topic.to_owned(),
-            destination: destination.to_owned(),
-        }
+        let mut settings = ConnectionSettings::new(BrokerKind::named(kind).unwrap(), vec![server.to_owned()]);
+        // The contract reads many records before it commits.
+        settings.starts_slowly = false;
+        Self { connector: connector(&settings).unwrap(), topic: topic.to_owned(), destination: destination.to_owned() }
     }
 }
 

@@ -1,23 +1,24 @@
-//! The error of all calls to a broker.
+//! The error of all calls to a message broker.
 
 use std::fmt::Display;
 
 /// The caller's reaction to an error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ErrorKind {
-    /// The broker is down, slow or busy. Try again after a pause.
+    /// The message broker is down, slow or busy. Try again after a pause.
     Unavailable,
-    /// A wrong password or certificate, or missing rights. Try again after a pause, and alert the operator.
+    /// A wrong password or certificate, or missing permissions. Try again after a pause, and alert the operator.
     Denied,
     /// The topic does not exist. Try again after a pause, and alert the operator.
     NotFound,
-    /// The broker will never accept one of the records, for example because of its size. Find that record, and send the others.
+    /// The message broker will never accept one of the records, for example because of its size. Find that record, and
+    /// send the others.
     Refused,
     /// The settings cannot work with this build or this topic. Try again after a pause, and alert the operator.
     Unsupported,
 }
 
-/// A failed call to a broker.
+/// A failed call to a message broker.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct BrokerError {

@@ -1,7 +1,8 @@
 //! Clients of Kafka, NATS JetStream and RabbitMQ, for both directions. They know only bytes.
 //!
-//! A [`Connector`] opens a [`Connection`], which reads partitions and sends records. No call repeats its work for long: each fails within
-//! [`CALL_TIMEOUT`], and the caller decides how to continue. After an error, drop the connection with its readers, pause, and connect again.
+//! A [`Connector`] opens a [`Connection`], which reads partitions and sends records. No call repeats its work for long:
+//! each fails within [`CALL_TIMEOUT`], and the caller decides how to continue. After an error, drop the connection with
+//! its readers, pause, and connect again.
 
 #[cfg(any(feature = "kafka", feature = "nats", feature = "rabbitmq"))]
 mod clients;
@@ -12,10 +13,7 @@ mod error;
 pub mod memory;
 mod record;
 mod settings;
-mod unstable;
 pub use connection::{CALL_TIMEOUT, Connection, Connector, OpenPartition, Progress, Reader, check, connector};
 pub use error::{BrokerError, ErrorKind};
-pub use record::{Batch, OutgoingRecord, Partition, Record, Start, to_hex};
-pub use settings::{BrokerKind, ClientCertificate, ConnectionSettings, Credentials, Mechanism, TlsSettings};
-
-pub use self::unstable::*;
+pub use record::{Batch, DELIVERY_COUNT, OutgoingRecord, Partition, Record, Start, to_hex};
+pub use settings::{BrokerKind, Compression, ConnectionSettings, Credentials, Mechanism, OAuth, TokenSource};

@@ -1,4 +1,5 @@
-//! A broker in memory, for the tests of the crates that use brokers. It needs no timer, so it works with paused time.
+//! A message broker in memory, for the tests of the crates that use message brokers. It needs no timer, so it works
+//! with paused time.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -12,7 +13,7 @@ use crate::{
     Record, Start,
 };
 
-/// A broker with topics and committed offsets. Clones share them.
+/// A message broker with topics and committed offsets. Clones share them.
 #[derive(Debug, Clone, Default)]
 pub struct MemoryBroker {
     content: Arc<Mutex<Content>>,
@@ -95,7 +96,7 @@ impl MemoryBroker {
         self.change(|content| content.failure = failure);
     }
 
-    /// A further client of this broker. [`cut_off`](Self::cut_off) only affects one client and its clones.
+    /// A further client of this message broker. [`cut_off`](Self::cut_off) only affects one client and its clones.
     #[must_use]
     pub fn client(&self) -> Self {
         Self { unreachable: Arc::default(), ..self.clone() }
@@ -111,7 +112,7 @@ impl MemoryBroker {
         self.change(|content| content.value_bytes_max = Some(bytes_max));
     }
 
-    /// Waits until `condition` holds. It is checked after each change of the broker.
+    /// Waits until `condition` holds. It is checked after each change of the message broker.
     pub async fn until(&self, mut condition: impl FnMut(&Self) -> bool) {
         loop {
             let changed = self.changed.notified();

@@ -4,6 +4,9 @@ use std::fmt::Write as _;
 
 use bytes::Bytes;
 
+/// The header with the number of times that a quorum queue has taken a message back.
+pub const DELIVERY_COUNT: &str = "x-delivery-count";
+
 /// A part of a topic whose records have an order. A stream of NATS and a queue of RabbitMQ have one partition.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Partition {
@@ -11,16 +14,19 @@ pub struct Partition {
     pub topic: String,
     /// The number within the topic, from 0.
     pub index: u32,
-    /// Identifies the broker's cluster and the topic. It is the same on all nodes, and changes when a topic of Kafka or NATS is created again.
+    /// Identifies the message broker's cluster and the topic. It is the same on all nodes, and changes when a topic of
+    /// Kafka or NATS is created again.
     pub topic_id: String,
-    /// Whether a record always has the same offset. The queues of RabbitMQ that are not streams give each reader other numbers.
+    /// Whether a record always has the same offset. The queues of RabbitMQ that are not streams give each reader other
+    /// numbers.
     pub has_offsets: bool,
 }
 
 /// The first record that a reader gets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Start {
-    /// The record with this offset. If it has been removed, the oldest record. If the broker has lost its end, the next record that arrives.
+    /// The record with this offset. If it has been removed, the oldest record. If the message broker has lost its end,
+    /// the next record that arrives.
     Offset(u64),
     /// The first record at or after this time, in microseconds since 1970.
     Time(i64),
@@ -43,11 +49,12 @@ pub struct Record {
     pub value: Bytes,
     /// The headers that have text or bytes as their value.
     pub headers: Vec<(String, Bytes)>,
-    /// Microseconds since 1970. With RabbitMQ, only if the producer or an interceptor of the broker sets it.
+    /// Microseconds since 1970. With RabbitMQ, only if the producer or an interceptor of the message broker sets it.
     pub timestamp_us: Option<i64>,
     /// `message_id` of RabbitMQ, or `Nats-Msg-Id`.
     pub id: Option<String>,
-    /// The number of records directly before it that the broker has removed while the partition was open. A reader of Kafka fails instead.
+    /// The number of records directly before it that the message broker has removed while the partition was open. A
+    /// reader of Kafka fails instead.
     pub removed_before: u64,
 }
 
@@ -71,7 +78,7 @@ pub struct OutgoingRecord {
     pub headers: Vec<(String, String)>,
     /// Microseconds since 1970. Without it, and with NATS, a record has the time of sending.
     pub timestamp_us: Option<i64>,
-    /// `message_id` of RabbitMQ, or `Nats-Msg-Id`, by which NATS drops repeats. Kafka does not get it.
+    /// `message_id` of RabbitMQ, or `Nats-Msg-Id`, by which NATS drops duplicates. Kafka does not get it.
     pub id: Option<String>,
 }
 

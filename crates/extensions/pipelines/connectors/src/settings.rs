@@ -1,18 +1,20 @@
-//! How to reach a broker. The settings name files, and hold no secret. Each attempt to connect reads the files, so they can be replaced at any time.
+//! How to reach a message broker. The settings name files, and hold no secret. Each attempt to connect reads the files,
+//! so they can be replaced at any time.
 
 use std::{
+    collections::BTreeMap,
     fmt::{self, Display, Formatter},
     path::PathBuf,
 };
 
-use tickwire_trust::{ClientIdentity, ClientTls};
+use tickwire_trust::ClientTls;
 
 use crate::{BrokerError, ErrorKind};
 
 /// The product at the other end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum BrokerKind {
-    /// Apache Kafka, and brokers with its protocol.
+    /// Apache Kafka, and message brokers with its protocol.
     Kafka,
     /// NATS with JetStream.
     Nats,
@@ -35,7 +37,7 @@ impl BrokerKind {
         }
     }
 
-    /// Fails if this build has no client for the broker. The error names the option that adds it.
+    /// Fails if this build has no client for the message broker. The error names the option that adds it.
     pub fn check_built(self) -> Result<(), BrokerError> {
         let built = [cfg!(feature = "kafka"), cfg!(feature = "nats"), cfg!(feature = "rabbitmq")];
         if built[self as usize] { Ok(()) } else { Err(self.not_built()) }
@@ -67,15 +69,33 @@ pub struct ConnectionSettings {
     /// `None` connects without a password.
     pub credentials: Option<Credentials>,
     /// `None` connects without TLS.
-    pub tls: Option<TlsSettings>,
+    pub tls: Option<ClientTls>,
     /// The virtual host of RabbitMQ.
     pub virtual_host: String,
+    /// For Kafka: logs in with tokens instead of the [`Mechanism`] of the credentials.
+    pub oauth: Option<OAuth>,
+    /// For NATS: the file with the JWT and the seed of a user.
+    pub creds_file: Option<PathBuf>,
+    /// For the records that are sent to Kafka.
+    pub compression: Compression,
+    /// Whether a queue of RabbitMQ first delivers few messages. The reader must then commit before it gets more.
+    pub starts_slowly: bool,
 }
 
 impl ConnectionSettings {
     /// Settings without a password and without TLS.
     pub fn new(kind: BrokerKind, servers: Vec<String>) -> Self {
-        Self { kind, servers, credentials: None, tls: None, virtual_host: "/".to_owned() }
+        Self {
+            kind,
+            servers,
+            credentials: None,
+            tls: None,
+            virtual_host: "/".to_owned(),
+            oauth: None,
+            creds_file: None,
+            compression: Compression::default(),
+            starts_slowly: true,
+        }
     }
 }
 
@@ -101,29 +121,39 @@ pub enum Mechanism {
     ScramSha512,
 }
 
-/// The PEM files of a connection with TLS.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct TlsSettings {
-    /// The authorities that sign the broker's certificate. Without it, the system's authorities are used.
-    pub ca: Option<PathBuf>,
-    /// For brokers that ask for a certificate.
-    pub client: Option<ClientCertificate>,
-}
-
-impl TlsSettings {
-    /// The same files as every outbound connection takes them.
-    #[must_use]
-    pub fn files(&self) -> ClientTls {
-        let identity = self.client.clone().map(|ClientCertificate { cert, key }| ClientIdentity { cert, key });
-        ClientTls { ca: self.ca.clone(), identity }
-    }
-}
-
-/// The certificate with which this node identifies itself.
+/// SASL with OAUTHBEARER.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ClientCertificate {
-    /// The chain of certificates.
-    pub cert: PathBuf,
-    /// The private key.
-    pub key: PathBuf,
+pub struct OAuth {
+    /// Where tokens come from.
+    pub tokens: TokenSource,
+    /// Names and values that the message broker gets with each token.
+    pub extensions: BTreeMap<String, String>,
+}
+
+/// Where tokens come from.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum TokenSource {
+    /// Another program renews this file.
+    File(PathBuf),
+    /// An identity provider, which takes the user and the password as the id and the secret of a client.
+    Endpoint {
+        /// It begins with `https://`.
+        url: String,
+        /// The permissions to ask for.
+        scope: Option<String>,
+    },
+}
+
+/// The compression of batches.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Compression {
+    /// LZ4.
+    #[default]
+    Lz4,
+    /// Gzip.
+    Gzip,
+    /// Snappy.
+    Snappy,
+    /// Batches are sent as they are.
+    None,
 }

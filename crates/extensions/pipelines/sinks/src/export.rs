@@ -1,8 +1,8 @@
 //! Converts a tick log to Parquet files, for `tickwire export`.
 //!
-//! The ticks of an hour form a *part*. A part becomes one file of quotes and one of trades, which are named after the log and the first position.
-//! After each part, a small file in the target folder gets the next position. So a further call continues there, and a call after a crash replaces
-//! the files of the unfinished part.
+//! The ticks of an hour form a *part*. A part becomes one file of quotes and one of trades, which are named after the
+//! log and the first position. After each part, a small file in the target directory gets the next position. So a
+//! further call continues there, and a call after a crash replaces the files of the unfinished part.
 
 mod file;
 mod part;
@@ -26,8 +26,8 @@ use crate::{
     },
 };
 
-/// The folder of the positions, inside the target folder. Query engines ignore hidden folders.
-const POSITIONS_FOLDER: &str = ".positions";
+/// The directory of the positions, inside the target directory. Query engines ignore hidden directories.
+const POSITIONS_DIRECTORY: &str = ".positions";
 
 /// An export cannot continue.
 #[derive(Debug, thiserror::Error)]
@@ -35,13 +35,13 @@ pub enum ExportError {
     /// A file cannot be read or written.
     #[error(transparent)]
     File(#[from] LogError),
-    /// Another process exports the same log to the same folder.
+    /// Another process exports the same log to the same directory.
     #[error("another export of this log to {} is running", .0.display())]
     Running(PathBuf),
     /// The file with the position of the last export was changed.
     #[error("{} does not contain a position; remove it and the files of its log to export them again", .0.display())]
     InvalidPosition(PathBuf),
-    /// The last export has read more ticks than the log has. New ticks would be taken for those.
+    /// The last export has read more ticks than the log has now, so new ticks would be mistaken for exported ones.
     #[error("the log ends before the position in {}, perhaps because it was restored from a backup; export it to another directory", .0.display())]
     LogIsShorter(PathBuf),
 }
@@ -59,14 +59,15 @@ pub struct Exported {
     pub gaps: Vec<Gap>,
 }
 
-/// The export of the ticks of a log that a folder does not have yet.
+/// The export of the ticks of a log that a directory does not have yet.
 #[derive(Debug)]
 pub struct Export {
     log: LogFolder,
     target: PathBuf,
     position_file: PathBuf,
     start: Position,
-    /// `None` unless the log was restored. Then the names of new files have their run, so that they replace no others.
+    /// `None` unless the log was restored from a backup. The names of new files then include the id of their run, so
+    /// that they do not replace earlier files.
     runs: Option<Runs>,
     _lock: LockedFile,
 }
@@ -75,9 +76,9 @@ impl Export {
     /// Finds the end of the last export.
     ///
     /// # Errors
-    /// If the target folder cannot be written, or another export uses it for this log.
+    /// If the target directory cannot be written, or another export uses it for this log.
     pub fn open(log: LogFolder, target: &Path) -> Result<Self, ExportError> {
-        let positions = target.join(POSITIONS_FOLDER);
+        let positions = target.join(POSITIONS_DIRECTORY);
         fs::create_dir_all(&positions).map_err(LogError::at(target))?;
         let position_file = positions.join(log.id().to_string());
         let lock_path = position_file.with_extension("lock");
@@ -116,8 +117,8 @@ impl Export {
         self.log.positions().end.saturating_sub(self.start)
     }
 
-    /// Writes the files. `advance` gets the number of positions that were read since its last call. `warn` gets each gap before the position
-    /// after it is saved, because no later export finds it again.
+    /// Writes the files. `advance` gets the number of positions that were read since its last call. `warn` gets each
+    /// gap before the export saves its position, because no later export would find the gap again.
     ///
     /// # Errors
     /// If the log cannot be read or a file cannot be written. Finished files stay.

@@ -1,14 +1,15 @@
 //! The tick log: every quote and trade that this node has accepted, on its disk.
 //!
-//! The market gives ticks to the [`TickLog`], which queues them. The thread of `writer` encodes them as [`block`]s, and appends these to the segments of
-//! `tickwire-store`. A [`LogReader`] gets only ticks that are synced, so a crash never gives a position that it has seen to another tick.
+//! The market gives ticks to the [`TickLog`], which queues them. The thread in `writer` encodes them as [`block`]s, and
+//! appends these to the segments of `tickwire-store`. A [`LogReader`] gets only ticks that are synced, so a position
+//! that it has seen is never used for another tick after a crash.
 
 pub mod block;
 mod columns;
 mod config;
+mod directory;
 #[cfg(test)]
 pub(crate) mod fixtures;
-mod folder;
 mod metrics;
 mod queue;
 mod reader;
@@ -27,7 +28,7 @@ use std::{
 
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use tickwire_market::{Auction, Tick, TickRecorder};
+use tickwire_market::{Tick, TickRecorder};
 use tickwire_pubsub::Pressure;
 pub use tickwire_store::segments::{GapCause, LogError, Unreadable};
 use tickwire_store::segments::{Retention, SegmentWriter};
@@ -35,12 +36,12 @@ use tokio::sync::watch;
 
 pub use self::{
     config::{TickLogConfig, WhenFull},
-    folder::LogFolder,
+    directory::LogFolder,
     reader::{Gap, LogRead, LogReader},
 };
 use self::{queue::TickQueue, runs::Runs, unsent::Unsent, writer::Writer};
 
-const CURSORS_FOLDER: &str = "cursors";
+const CURSORS_DIRECTORY: &str = "cursors";
 
 /// The number of a tick in its log, from 0.
 pub type Position = u64;
@@ -55,7 +56,8 @@ impl fmt::Display for LogId {
     }
 }
 
-/// The gauges of a node describe only its main log.
+/// Besides its main log, a node can inherit logs with the delayed ticks of nodes that drain. Its gauges describe only
+/// the main log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum LogRole {
     Main,
@@ -96,17 +98,18 @@ struct OpenLog {
 }
 
 impl TickLog {
-    /// Opens or creates a log and starts its thread. This blocks on the file system. With [`WhenFull::Wait`], the log raises `pressure`.
+    /// Opens or creates a log and starts its thread. This blocks on the file system. With [`WhenFull::Wait`], the log
+    /// raises `pressure`.
     ///
     /// # Errors
-    /// If the folder is in use, cannot be written, or has a log of a later format.
+    /// If the directory is in use, cannot be written, or has a log of a later format.
     pub fn open(config: TickLogConfig, pressure: Arc<Pressure>) -> Result<Self, LogError> {
         metrics::describe();
         Self::open_as(config, pressure, LogRole::Main)
     }
 
     /// Opens a log with the same limits for the ticks of another node.
-    pub(crate) fn open_beside(&self, path: PathBuf) -> Result<Self, LogError> {
+    pub fn open_beside(&self, path: PathBuf) -> Result<Self, LogError> {
         let config = TickLogConfig { path, when_full: WhenFull::Drop, ..self.0.config.clone() };
         Self::open_as(config, Arc::default(), LogRole::Inherited)
     }
@@ -114,7 +117,7 @@ impl TickLog {
     fn open_as(config: TickLogConfig, pressure: Arc<Pressure>, role: LogRole) -> Result<Self, LogError> {
         let (segments, repairs) =
             SegmentWriter::open(&config.path, Retention { age: config.keep, bytes: config.bytes })?;
-        let cursors = config.path.join(CURSORS_FOLDER);
+        let cursors = config.path.join(CURSORS_DIRECTORY);
         let runs = if segments.end() > 0 || cursors.exists() {
             Runs::begin(&config.path, segments.first_at_open()..segments.end())?
         } else {
@@ -155,20 +158,22 @@ impl TickLog {
         self.0.status.borrow().clone()
     }
 
-    /// The folder of the log. No other node uses it.
+    /// The directory of the log. No other node uses it.
     #[must_use]
-    pub fn folder(&self) -> &Path {
+    pub fn directory(&self) -> &Path {
         &self.0.config.path
     }
 
-    /// The folder in which readers keep their positions.
+    /// The directory in which readers keep their positions.
     #[must_use]
-    pub fn cursors_folder(&self) -> PathBuf {
-        self.folder().join(CURSORS_FOLDER)
+    pub fn cursors_directory(&self) -> PathBuf {
+        self.directory().join(CURSORS_DIRECTORY)
     }
 
-    /// Together with it, a position stands for only one tick, also in a log that was restored.
-    pub(crate) fn run_of(&self, position: Position) -> Option<LogId> {
+    /// The id of the node's run that wrote a position. The two together identify a tick, even in a log that was
+    /// restored from a backup.
+    #[must_use]
+    pub fn run_of(&self, position: Position) -> Option<LogId> {
         self.0.runs.of(position)
     }
 
@@ -177,7 +182,7 @@ impl TickLog {
     }
 
     /// The position of the first tick that was accepted at or after a time. This blocks on the file system.
-    pub(crate) fn position_at(&self, time_us: i64) -> Result<Position, LogError> {
+    pub fn position_at(&self, time_us: i64) -> Result<Position, LogError> {
         let mut range = self.first()..self.end();
         while !range.is_empty() {
             let middle = range.start.midpoint(range.end);
@@ -197,7 +202,7 @@ impl TickLog {
     /// Creates a reader that starts at a position.
     #[must_use]
     pub fn reader(&self, from: Position) -> LogReader {
-        LogReader::new(self.folder(), self.0.status.clone(), from)
+        LogReader::new(self.directory(), self.0.status.clone(), from)
     }
 
     /// Syncs the recorded ticks without the usual pause, and waits for it.
@@ -207,7 +212,7 @@ impl TickLog {
         self.wait_synced(position).await;
     }
 
-    /// Syncs the recorded ticks, ends the thread and unlocks the folder. This blocks on the file system.
+    /// Syncs the recorded ticks, ends the thread and unlocks the directory. This blocks on the file system.
     pub fn close(&self) {
         self.0.close();
     }
@@ -215,11 +220,7 @@ impl TickLog {
 
 impl TickRecorder for TickLog {
     fn record(&self, ticks: Vec<Tick>) {
-        self.0.queue.push(ticks, &[]);
-    }
-
-    fn record_with_auctions(&self, ticks: Vec<Tick>, auctions: &[(usize, Auction)]) {
-        self.0.queue.push(ticks, auctions);
+        self.0.queue.push(ticks);
     }
 
     fn recorded(&self) -> u64 {
@@ -255,7 +256,7 @@ impl Drop for OpenLog {
     }
 }
 
-/// Never ends if the log closes first, because the caller would take that for success.
+/// Never resolves if the log closes first, because the caller would mistake that for success.
 async fn wait_for(mut status: watch::Receiver<LogStatus>, is_reached: impl FnMut(&LogStatus) -> bool) {
     if status.wait_for(is_reached).await.is_err() {
         std::future::pending::<()>().await;

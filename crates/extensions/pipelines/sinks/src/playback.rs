@@ -13,7 +13,7 @@ use smol_str::{SmolStr, format_smolstr};
 use tickwire_feeds as feed;
 use tickwire_feeds::replay::{BadInput, Problem, Problems, Replay, ReplayConfig, TickSource};
 use tickwire_market::{
-    Auction, LastTrade, Quote, QuoteFields, Rejection, Symbol, Tick, TickKind, TradeAction, TradeTerms, TradeTick,
+    LastTrade, Quote, QuoteFields, Rejection, Symbol, Tick, TickKind, TradeAction, TradeTerms, TradeTick,
 };
 
 use crate::log::{GapCause, LogFolder, LogRead, LogReader, Position};
@@ -24,7 +24,8 @@ const PAUSE_MAX: Duration = Duration::from_secs(60);
 /// The pause before the logs start again.
 const PASS_PAUSE: Duration = Duration::from_secs(1);
 
-/// Creates a replay of logs. Their ticks are merged by the time of their acceptance, so the logs of all nodes play as one market.
+/// Creates a replay of logs. Their ticks are merged by the time of their acceptance, so the logs of all nodes play as
+/// one market.
 ///
 /// `renamed` has the symbols that are published under another name.
 #[must_use]
@@ -44,7 +45,7 @@ struct Playback {
     problems: Problems,
     passes: u64,
     has_played_in_pass: bool,
-    /// The time in the playback, and the latest acceptance so far.
+    /// The time in the playback, and the latest time at which a played tick was accepted.
     at: Duration,
     accepted_us: Option<i64>,
 }
@@ -109,7 +110,7 @@ impl Playback {
         let renamed = self.renamed.iter().find(|(name, _)| name.eq_ignore_ascii_case(tick.symbol.as_str()));
         let symbol = renamed.map_or(&tick.symbol, |(_, symbol)| symbol);
         let is_wanted = self.config.only.is_empty() || self.config.only.contains(symbol);
-        // A tick without a stamp has changed nothing when it was recorded.
+        // A tick without a sequence number was a duplicate or late, and changed nothing.
         (is_wanted && tick.stamp.seq > 0 && !tick.is_copy()).then(|| symbol.clone())
     }
 }
@@ -126,7 +127,7 @@ impl TickSource for Playback {
             let Some(symbol) = self.symbol_of(&tick) else { continue };
             self.advance_to(tick.accepted_us);
             // With its `pseq`, the market would take the tick for a duplicate.
-            match quote_of(Tick { mark: None, ..tick }, self.tracks[track].last_auction(), symbol, self.passes) {
+            match quote_of(Tick { mark: None, ..tick }, symbol, self.passes) {
                 Ok(quote) => {
                     self.has_played_in_pass = true;
                     return Some(feed::Tick { at: self.at, event: self.at, quote });
@@ -157,12 +158,6 @@ impl LogTrack {
         Self { reader: Some(log.reader(log.positions().start)), log, ticks: Vec::new().into_iter() }
     }
 
-    /// The auction of the tick that was taken last.
-    fn last_auction(&self) -> Option<Auction> {
-        let reader = self.reader.as_ref()?;
-        reader.auction_at(reader.position().checked_sub(self.ticks.len() as u64 + 1)?)
-    }
-
     /// Reads further ticks if none is left. Stops at a problem and returns it.
     fn fill(&mut self, done: &AtomicU64) -> Option<(BadInput, String)> {
         let reader = self.reader.as_mut().filter(|_| self.ticks.as_slice().is_empty())?;
@@ -185,8 +180,9 @@ impl LogTrack {
     }
 }
 
-/// The quote or trade that gives this tick again. A quote has no `id`, because the market would take it for a duplicate.
-pub(crate) fn quote_of(tick: Tick, auction: Option<Auction>, symbol: Symbol, pass: u64) -> Result<Quote, Rejection> {
+/// The quote or trade that gives this tick again. A quote has no `id`, because the market would take it for a
+/// duplicate.
+pub fn quote_of(tick: Tick, symbol: Symbol, pass: u64) -> Result<Quote, Rejection> {
     let values = match tick.kind {
         TickKind::Quote { sides, last } => QuoteFields::of_values(symbol, sides, last),
         TickKind::Trade(TradeTick { price, size, .. }) => {
@@ -203,17 +199,14 @@ pub(crate) fn quote_of(tick: Tick, auction: Option<Auction>, symbol: Symbol, pas
                 // The market orders the changes of a trade by their own times.
                 fields.ts = Some(tick.accepted_us);
             }
-            let mut terms = TradeTerms::default();
-            terms.action = trade.action;
-            terms.auction = auction;
-            terms.side = trade.side;
-            terms.effect = Some(trade.effect);
+            let TradeTick { action, auction, side, effect, .. } = trade;
+            let terms = TradeTerms { action, auction, side, effect: Some(effect), ..TradeTerms::default() };
             Quote::new_trade(fields, tick.id.map(|id| id_in_pass(id, pass)), terms)
         }
     }
 }
 
-/// The market would drop the trades of further passes as repetitions.
+/// Gives a trade a new id in each pass, because the market would otherwise drop it as a duplicate.
 fn id_in_pass(id: SmolStr, pass: u64) -> SmolStr {
     if pass == 0 {
         return id;
@@ -232,25 +225,26 @@ mod tests {
     use super::*;
     use crate::log::{TickLog, TickLogConfig, fixtures::quote_tick};
 
-    fn log_with(folder: &std::path::Path, ticks: Vec<Tick>) -> LogFolder {
-        TickLog::open(TickLogConfig::new(folder), Arc::default()).unwrap().record(ticks);
-        LogFolder::open(folder).unwrap()
+    fn log_with(directory: &std::path::Path, ticks: Vec<Tick>) -> LogFolder {
+        TickLog::open(TickLogConfig::new(directory), Arc::default()).unwrap().record(ticks);
+        LogFolder::open(directory).unwrap()
     }
 
     #[test]
     fn logs_are_merged_by_time_and_repeated_with_new_trade_ids() {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let trade = TradeTick {
             price: "2".parse().unwrap(),
             size: None,
             side: None,
             effect: TradeEffect::All,
             action: TradeAction::New,
+            auction: None,
         };
         let trade = Tick { kind: TickKind::Trade(trade), id: Some("t".into()), ..quote_tick("B", 3_600_000_000) };
         let logs = vec![
-            log_with(&folder.path().join("a"), vec![quote_tick("A", 0), quote_tick("A", 1), quote_tick("A", 9)]),
-            log_with(&folder.path().join("b"), vec![quote_tick("B", 5), quote_tick("C", 6), trade]),
+            log_with(&directory.path().join("a"), vec![quote_tick("A", 0), quote_tick("A", 1), quote_tick("A", 9)]),
+            log_with(&directory.path().join("b"), vec![quote_tick("B", 5), quote_tick("C", 6), trade]),
         ];
         let only = ["A", "RENAMED"].map(|name| Symbol::new(name).unwrap());
         let config = ReplayConfig { repeat: true, only: only.to_vec(), ..ReplayConfig::new(Vec::new()) };

@@ -26,7 +26,8 @@ use crate::{atomic_file::write_atomically, log::unsent::Unsent};
 const CHECKPOINT_NAME: &str = "open-sessions.json";
 const CHECKPOINT_EVERY: Duration = Duration::from_mins(1);
 
-/// While this many records wait for the disk, new sessions are not recorded. The end of a recorded session is always accepted.
+/// While this many records wait for the disk, new sessions are not recorded. The end of a recorded session is always
+/// accepted.
 const WAITING_MAX: usize = 100_000;
 
 /// Where the records are kept, and for how long.
@@ -69,7 +70,7 @@ pub(crate) struct SessionRecord {
 /// The session records of one node.
 #[derive(Debug)]
 pub struct SessionLog {
-    pub(crate) folder: PathBuf,
+    pub(crate) directory: PathBuf,
     pub(crate) id: u64,
     pub(crate) unsent: Unsent,
     /// The position after the last synced record.
@@ -122,7 +123,7 @@ impl SessionLog {
 
         let waiting = checkpoint.open.values().map(|record| record.clone().ended(alive_us, "node_crashed")).collect();
         Ok(Self {
-            folder: config.path.clone(),
+            directory: config.path.clone(),
             id: writer.id(),
             unsent: Unsent::of_cursors(&config.path).map_err(LogError::at(&config.path))?,
             end: AtomicU64::new(writer.end()),
@@ -179,14 +180,15 @@ impl SessionLog {
         let Some(disk) = disk.as_mut() else { return Ok(()) };
         let written = self.write_records(disk);
         if written.is_err() {
-            // On a full disk, only this can make room. The checkpoint is far younger than anything that expires.
+            // On a full disk, only removing old records can make room. That is safe, because the checkpoint is far more
+            // recent than they are.
             self.remove_old(disk)?;
         }
 
         if written.is_ok() && disk.checkpoint.open.is_empty() {
             return written;
         }
-        written.and(alive::write(&self.folder, unix_us(SystemTime::now())))
+        written.and(alive::write(&self.directory, unix_us(SystemTime::now())))
     }
 
     fn write_records(&self, disk: &mut Disk) -> Result<(), LogError> {
@@ -199,7 +201,7 @@ impl SessionLog {
             disk.checkpoint.apply(record);
         }
         appended?;
-        let path = self.folder.join(CHECKPOINT_NAME);
+        let path = self.directory.join(CHECKPOINT_NAME);
         if disk.checkpoint_due <= Instant::now() {
             disk.checkpoint_due = Instant::now() + CHECKPOINT_EVERY;
             self.end_periods(unix_us(SystemTime::now()) - IDLE_US, "idle_timeout");
@@ -211,7 +213,7 @@ impl SessionLog {
 
     fn remove_old(&self, disk: &mut Disk) -> Result<(), LogError> {
         let needed = self.unsent.slowest().map(|(_, next)| next);
-        Removal { needed, ..Removal::default() }.apply(&mut disk.writer, SystemTime::now()).map(drop)
+        disk.writer.remove_old(Removal { needed, ..Removal::default() }, SystemTime::now()).map(drop)
     }
 
     fn append(&self, disk: &mut Disk) -> Result<(), LogError> {
@@ -224,7 +226,8 @@ impl SessionLog {
         Ok(())
     }
 
-    /// Ends the remaining sessions, writes their records and unlocks the directory. Sinks can still read it. This blocks.
+    /// Ends the remaining sessions, writes their records and unlocks the directory. Sinks can still read it. This
+    /// blocks.
     ///
     /// # Errors
     /// If the disk fails. The next start then ends these sessions.
@@ -252,8 +255,8 @@ impl SessionLog {
 
 impl Checkpoint {
     /// Reads the saved checkpoint, and applies the later records. Without a usable file, it applies all records.
-    fn recover(folder: &Path, writer: &SegmentWriter) -> Result<Self, LogError> {
-        let path = folder.join(CHECKPOINT_NAME);
+    fn recover(directory: &Path, writer: &SegmentWriter) -> Result<Self, LogError> {
+        let path = directory.join(CHECKPOINT_NAME);
         let mut checkpoint = match fs::read(&path) {
             Ok(json) => serde_json::from_slice(&json).unwrap_or_else(|error| {
                 tracing::warn!(path = %path.display(), %error, "the list of open sessions is damaged, and is rebuilt");
@@ -263,11 +266,12 @@ impl Checkpoint {
             Err(error) => return Err(LogError::at(&path)(error)),
         };
         if checkpoint.newest_us == 0 {
-            // The last record has the time that the checkpoint lacks. Applying it twice changes nothing else.
+            // A checkpoint of 0.6.0 lacks the newest time, so its last record is read again. Applying a record twice
+            // changes nothing else.
             checkpoint.position = checkpoint.position.saturating_sub(1);
         }
 
-        let mut reader = BlockReader::new(folder, writer.id());
+        let mut reader = BlockReader::new(directory, writer.id());
         while checkpoint.position < writer.end() {
             match read_record(&mut reader, &mut checkpoint.position, writer.end())? {
                 Ok(record) => checkpoint.apply(record),
@@ -350,9 +354,9 @@ mod tests {
 
     use super::*;
 
-    fn open(folder: &Path) -> SessionLog {
+    fn open(directory: &Path) -> SessionLog {
         let retention = Retention { age: Duration::from_hours(1), bytes: SizeLimit::WhileRoom(1 << 30) };
-        SessionLog::open(&SessionLogConfig { path: folder.to_owned(), retention }).unwrap()
+        SessionLog::open(&SessionLogConfig { path: directory.to_owned(), retention }).unwrap()
     }
 
     pub(super) fn client(user: &str) -> SessionClient {
@@ -371,7 +375,7 @@ mod tests {
     }
 
     fn records(log: &SessionLog) -> Vec<SessionRecord> {
-        let mut reader = BlockReader::new(&log.folder, log.id);
+        let mut reader = BlockReader::new(&log.directory, log.id);
         (0..log.end()).map(|mut at| read_record(&mut reader, &mut at, log.end()).unwrap().unwrap()).collect()
     }
 
@@ -385,8 +389,8 @@ mod tests {
     #[test]
     fn each_session_gets_one_end_after_repeated_crashes() {
         for is_checkpoint_damaged in [false, true] {
-            let folder = tempfile::tempdir().unwrap();
-            let log = open(folder.path());
+            let directory = tempfile::tempdir().unwrap();
+            let log = open(directory.path());
             let ann = start(&log, "ann").unwrap();
             start(&log, "bob");
             log.write().unwrap();
@@ -395,11 +399,11 @@ mod tests {
             log.write().unwrap();
             drop(log);
             if is_checkpoint_damaged {
-                fs::write(folder.path().join(CHECKPOINT_NAME), "{").unwrap();
+                fs::write(directory.path().join(CHECKPOINT_NAME), "{").unwrap();
             }
-            drop(open(folder.path()));
-            open(folder.path()).write().unwrap();
-            let log = open(folder.path());
+            drop(open(directory.path()));
+            open(directory.path()).write().unwrap();
+            let log = open(directory.path());
             log.close().unwrap();
             assert_eq!(ends(&log), ["ann client_close", "bob node_crashed", "eve node_crashed"]);
         }
@@ -408,8 +412,8 @@ mod tests {
     #[test]
     fn restore_does_not_move_the_end_of_a_crashed_session() {
         for is_of_0_6_0 in [false, true] {
-            let folder = tempfile::tempdir().unwrap();
-            let log = open(folder.path());
+            let directory = tempfile::tempdir().unwrap();
+            let log = open(directory.path());
             start(&log, "ann");
             log.end_session(start(&log, "bob").unwrap(), "client_close");
             log.write().unwrap();
@@ -419,14 +423,14 @@ mod tests {
             drop(log);
 
             if is_of_0_6_0 {
-                fs::remove_file(folder.path().join("alive")).unwrap();
+                fs::remove_file(directory.path().join("alive")).unwrap();
             }
-            for entry in fs::read_dir(folder.path()).unwrap() {
+            for entry in fs::read_dir(directory.path()).unwrap() {
                 let restored_at = SystemTime::now() + Duration::from_hours(24);
                 fs::File::open(entry.unwrap().path()).unwrap().set_modified(restored_at).unwrap();
             }
 
-            let log = open(folder.path());
+            let log = open(directory.path());
             log.close().unwrap();
             let [.., bob, ann] = &records(&log)[..] else { panic!("records are missing") };
             if is_of_0_6_0 {
@@ -439,46 +443,46 @@ mod tests {
 
     #[test]
     fn old_records_stay_until_each_sink_has_sent_them() {
-        let folder = tempfile::tempdir().unwrap();
-        let log = open(folder.path());
+        let directory = tempfile::tempdir().unwrap();
+        let log = open(directory.path());
         start(&log, "ann");
         log.close().unwrap();
 
-        fs::write(folder.path().join("audit.cursor"), "").unwrap();
-        for entry in fs::read_dir(folder.path()).unwrap() {
+        fs::write(directory.path().join("audit.cursor"), "").unwrap();
+        for entry in fs::read_dir(directory.path()).unwrap() {
             fs::File::open(entry.unwrap().path()).unwrap().set_modified(SystemTime::UNIX_EPOCH).unwrap();
         }
         let first_record = |log: &SessionLog| {
             log.close().unwrap();
-            let record = read_record(&mut BlockReader::new(&log.folder, log.id), &mut 0, log.end()).unwrap();
+            let record = read_record(&mut BlockReader::new(&log.directory, log.id), &mut 0, log.end()).unwrap();
             record.map(|record| record.client.user)
         };
-        assert_eq!(first_record(&open(folder.path())), Ok("ann".to_owned()));
+        assert_eq!(first_record(&open(directory.path())), Ok("ann".to_owned()));
 
-        let log = open(folder.path());
+        let log = open(directory.path());
         log.unsent.set_position("audit", log.end());
         assert_eq!(first_record(&log), Err("expired"));
     }
 
     #[test]
     fn session_that_a_crash_of_0_6_0_left_open_ends_at_the_time_of_its_checkpoint() {
-        let folder = tempfile::tempdir().unwrap();
-        let log = open(folder.path());
+        let directory = tempfile::tempdir().unwrap();
+        let log = open(directory.path());
         let ann = start(&log, "ann").unwrap();
         log.memory.lock().waiting[0].start_us -= 3_600_000_000;
         log.end_session(start(&log, "bob").unwrap(), "client_close");
         log.write().unwrap();
         drop(log);
 
-        let path = folder.path().join(CHECKPOINT_NAME);
+        let path = directory.path().join(CHECKPOINT_NAME);
         let mut checkpoint: serde_json::Value = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
         checkpoint.as_object_mut().unwrap().remove("newest_us");
         fs::write(&path, checkpoint.to_string()).unwrap();
         let crashed = SystemTime::now() + Duration::from_mins(16);
         fs::File::open(&path).unwrap().set_modified(crashed).unwrap();
-        fs::remove_file(folder.path().join("alive")).unwrap();
+        fs::remove_file(directory.path().join("alive")).unwrap();
 
-        let log = open(folder.path());
+        let log = open(directory.path());
         log.close().unwrap();
         let end = records(&log).pop().unwrap();
         assert_eq!((end.id, end.end_us), (ann, Some(unix_us(crashed))));
@@ -486,10 +490,10 @@ mod tests {
 
     #[test]
     fn records_that_a_failing_disk_refuses_at_the_end_are_counted() {
-        let folder = tempfile::tempdir().unwrap();
-        let log = open(folder.path());
+        let directory = tempfile::tempdir().unwrap();
+        let log = open(directory.path());
         start(&log, "ann");
-        folder.close().unwrap();
+        directory.close().unwrap();
 
         assert!(log.close().is_err());
         assert_eq!(log.unwritten(), 2);
@@ -497,8 +501,8 @@ mod tests {
 
     #[test]
     fn idle_period_of_requests_ends_while_the_node_runs() {
-        let folder = tempfile::tempdir().unwrap();
-        let log = open(folder.path());
+        let directory = tempfile::tempdir().unwrap();
+        let log = open(directory.path());
         log.periods.lock().note(client("ann"), unix_us(SystemTime::now()) - 2 * IDLE_US, |it| log.start_session(it));
         log.note_request(client("bob"));
 
@@ -509,8 +513,8 @@ mod tests {
 
     #[test]
     fn full_queue_refuses_starts_and_accepts_ends() {
-        let folder = tempfile::tempdir().unwrap();
-        let log = open(folder.path());
+        let directory = tempfile::tempdir().unwrap();
+        let log = open(directory.path());
         let ids: Vec<_> = (0..=WAITING_MAX).filter_map(|_| start(&log, "ann")).collect();
         assert_eq!(ids.len(), WAITING_MAX);
         log.end_session(ids[0], "client_close");

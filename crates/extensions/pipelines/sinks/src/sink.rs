@@ -1,8 +1,10 @@
 //! Sinks send rows to other systems: over HTTP, or to a message broker.
 //!
-//! [`Sinks`] runs one task for each [`SinkConfig`]. A task reads a batch of rows, delivers it, and confirms it to its source:
+//! [`Sinks`] runs one task for each [`SinkConfig`]. A task reads a batch of rows, delivers it, and confirms it to its
+//! source:
 //!
-//! - `ticks` reads quotes and trades from the tick log, from a `cursor` on the disk. `latest` and `bars` look at the market at intervals.
+//! - `ticks` reads quotes and trades from the tick log, from a `cursor` on the disk. `latest` and `bars` look at the
+//!   market at intervals.
 //! - `sessions` reads the session log, also from a cursor.
 //! - `bar_backlog` reads the bars that have left the memory before they were sent.
 //! - `rows` names the columns, and `format` writes them.
@@ -14,8 +16,8 @@ mod bars;
 mod batch;
 mod broker;
 mod config;
-pub(crate) mod cursor;
-pub(crate) mod delivery;
+pub mod cursor;
+mod delivery;
 mod failure;
 #[cfg(test)]
 mod fixtures;
@@ -29,7 +31,6 @@ mod rows;
 mod running;
 mod sampled;
 mod sessions;
-pub(crate) mod source;
 mod status;
 mod task;
 #[cfg(test)]
@@ -37,7 +38,9 @@ mod tests;
 mod ticks;
 
 pub use self::{
-    config::{AllRefused, Destination, Format, HttpSettings, SinkConfig, SinkStart, UrlSetting, What},
+    bar_backlog::{BarOrigin, StoredBars},
+    config::{AllRefused, Destination, Format, HttpSettings, PointTime, SinkConfig, SinkStart, UrlSetting, What},
+    delivery::{Delivery, NoRowAccepted, RefusedRow, SinkMutation},
     http::{check_headers, check_url, has_secret},
     running::{Connect, SinkParts, Sinks},
     sampled::{MarketValues, NodeValues},

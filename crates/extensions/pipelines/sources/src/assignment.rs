@@ -1,8 +1,8 @@
 //! Decides which node reads a partition. Pure.
 //!
-//! Each node announces the topics that it can read, and the partitions that it reads. A partition belongs to the first node in its rendezvous order
-//! that has the topic and has not declined the partition. That node starts when the former reader has stopped. Nodes without a link can both read it,
-//! which only repeats records.
+//! Each node announces the topics that it can read, and the partitions that it reads. A partition belongs to the first
+//! node in its rendezvous order that can read the topic and has not declined the partition. That node starts when the
+//! former reader has stopped. Nodes that cannot reach each other may both read it, which only causes duplicates.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,15 +11,13 @@ use tickwire_pubsub::{Member, NodeId, View, requests::CallError};
 
 use crate::{SourceMutation, names::PartitionKey};
 
-/// After so many empty answers, a node counts as one of an older version. One is not enough: a node that is never told again would wait for ever.
-const EMPTY_ANSWERS_MAX: u8 = 3;
-
 /// The topics that a node can read, and the partitions that it reads.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Announcement {
     /// Rises with each change. A request and an answer can overtake each other.
     pub(crate) version: u64,
-    /// The hash of a partition in this set is an exception: the node cannot open that partition.
+    /// The hashes of the topics that the node can read. The set also has the hashes of the partitions that the node
+    /// declines, because it cannot open them.
     pub(crate) topics: BTreeSet<u64>,
     pub(crate) partitions: BTreeSet<u64>,
 }
@@ -36,11 +34,9 @@ pub(crate) struct Assignment {
 #[derive(Debug, Default)]
 struct Peer {
     heard: Announcement,
-    /// The newest version of this node that it has answered.
+    /// The newest version of this node's announcement that the peer has confirmed.
     confirmed: u64,
     is_asked: bool,
-    /// The number of empty answers since its last announcement.
-    empty_answers: u8,
 }
 
 impl Assignment {
@@ -77,7 +73,7 @@ impl Assignment {
     }
 
     /// Returns a function that says whether this node should read a partition of this topic.
-    pub(crate) fn share_of(&self, view: &View, topic: u64) -> impl Fn(&PartitionKey) -> bool {
+    pub(crate) fn assigned_here(&self, view: &View, topic: u64) -> impl Fn(&PartitionKey) -> bool {
         let readers = self.readers(view, move |announced| announced.topics.contains(&topic));
         let all = self.peers.values().map(|peer| &peer.heard).chain([&self.own]);
         let maybe_declined: BTreeSet<_> = all.flat_map(|announced| &announced.topics).collect();
@@ -104,7 +100,8 @@ impl Assignment {
         let unheard = Peer::default();
         let has_yielded = |node: &NodeId| {
             let peer = self.peers.get(node).unwrap_or(&unheard);
-            // A node that knows the topics of this one does not start this partition. Its answer shows whether it has started before.
+            // Once a peer knows the topics of this node, it no longer starts to read this partition. Its response shows
+            // whether it had started before.
             let is_informed = peer.confirmed >= self.topics_version || mutated(SourceMutation::StartsUnannounced);
             let is_reading = peer.heard.partitions.contains(&partition.hash);
             is_informed && (!is_reading || mutated(SourceMutation::FormerReaderNotAwaited))
@@ -137,9 +134,6 @@ impl Assignment {
     /// Takes the announcement of another node.
     pub(crate) fn heard(&mut self, node: &NodeId, announcement: Announcement) {
         let peer = self.peers.entry(node.clone()).or_default();
-        if std::mem::take(&mut peer.empty_answers) >= EMPTY_ANSWERS_MAX {
-            peer.confirmed = 0;
-        }
         if announcement.version > peer.heard.version {
             peer.heard = announcement;
         }
@@ -149,19 +143,9 @@ impl Assignment {
     pub(crate) fn answered(&mut self, node: &NodeId, version: u64, answer: Result<Announcement, CallError>) {
         let Some(peer) = self.peers.get_mut(node) else { return };
         peer.is_asked = false;
-        match answer {
-            Ok(announcement) => {
-                peer.confirmed = peer.confirmed.max(version);
-                self.heard(node, announcement);
-            }
-            Err(CallError::NotUnderstood) => {
-                peer.empty_answers = peer.empty_answers.saturating_add(1);
-                // A node of an older version never reads a partition.
-                if peer.empty_answers >= EMPTY_ANSWERS_MAX {
-                    peer.confirmed = u64::MAX;
-                }
-            }
-            Err(CallError::Request(_)) => {}
+        if let Ok(announcement) = answer {
+            peer.confirmed = peer.confirmed.max(version);
+            self.heard(node, announcement);
         }
     }
 }
@@ -218,26 +202,13 @@ mod tests {
         let mut assignment = Assignment::default();
         assignment.offer(TOPIC);
         assignment.heard(&node("b"), Announcement { topics: [TOPIC, 7].into(), ..announcement(1, &[]) });
-        assert!(assignment.share_of(&view(true), TOPIC)(&partition()));
+        assert!(assignment.assigned_here(&view(true), TOPIC)(&partition()));
         assignment.decline(7);
-        assert!(!assignment.share_of(&view(true), TOPIC)(&partition()));
+        assert!(!assignment.assigned_here(&view(true), TOPIC)(&partition()));
         assignment.answered(&node("b"), 2, Ok(announcement(1, &[])));
         assignment.accept(7);
-        assert!(assignment.share_of(&view(true), TOPIC)(&partition()));
+        assert!(assignment.assigned_here(&view(true), TOPIC)(&partition()));
         assert!(!assignment.claim(&view(true), &partition()), "the other node may have started meanwhile");
-    }
-
-    #[test]
-    fn older_node_is_asked_a_few_times_and_gets_no_partition() {
-        let mut assignment = Assignment::default();
-        assignment.offer(TOPIC);
-        for _ in 0..EMPTY_ANSWERS_MAX {
-            assert_eq!(assignment.due(&view(true)), [node("b")]);
-            assignment.answered(&node("b"), 1, Err(CallError::NotUnderstood));
-        }
-        assert!(assignment.claim(&view(true), &partition()));
-        assert_eq!(assignment.due(&view(true)), []);
-        assert!(assignment.share_of(&view(true), TOPIC)(&partition()));
     }
 
     #[test]

@@ -1,6 +1,8 @@
-//! Remembers one record of each partition, so that a reader notices when its offsets stand for other records. Pure, except for `file`.
+//! Remembers the last record that was read from each partition. A reader can then notice that the message broker has
+//! lost records, and now uses their offsets for others. Pure, except for `file`.
 //!
-//! The broker cannot keep this, because it loses it together with the records. The nodes pass their bookmarks on with their announcements.
+//! The message broker cannot keep these bookmarks, because it would lose them together with the records. So the nodes
+//! pass them on with their announcements.
 
 pub(crate) mod file;
 
@@ -19,15 +21,15 @@ const BOOKMARKS_MAX: usize = 4_096;
 pub(crate) struct Bookmark {
     /// The hash of the partition.
     pub(crate) partition: u64,
-    /// Stays the same if the topic is created again.
+    /// A hash of the partition's name, which stays the same if the topic is created again.
     pub(crate) name: u64,
-    /// How often the broker has used offsets again.
+    /// How many times the message broker has lost records and reused their offsets.
     pub(crate) generation: u32,
-    /// Whether the committed offset may belong to former records. That ends with the first record that is done.
+    /// Whether the committed offset may refer to the lost records. This is cleared when the first new record is done.
     pub(crate) restarts: bool,
     /// When it was last used.
     pub(crate) noted_us: i64,
-    /// Records that replace the known ones are not earlier. 0 if none is known.
+    /// Any records that replace the known ones have this time or a later one. 0 if no record is known.
     pub(crate) time_us: i64,
     /// The offset after the last record that is done. 0 without one.
     pub(crate) next: u64,
@@ -77,7 +79,7 @@ impl Bookmarks {
         self.0.values().any(|known| known.name == new.name && known.partition != new.partition)
     }
 
-    /// Keeps those that are further than the known ones, in any order of arrival.
+    /// Keeps the most advanced bookmark of each partition, in whatever order they arrive.
     pub(crate) fn merge(&mut self, bookmarks: impl IntoIterator<Item = Bookmark>) {
         for bookmark in bookmarks {
             let known = self.0.entry(bookmark.partition).or_insert(bookmark);

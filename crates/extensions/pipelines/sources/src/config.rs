@@ -5,15 +5,14 @@ use std::{num::NonZeroU32, path::PathBuf};
 use tickwire_connectors::{ConnectionSettings, Start};
 use tickwire_store::SizeLimit;
 
-use crate::{Fields, SourceOptions};
+use crate::{Fields, Filter};
 
 /// One feed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct SourceConfig {
     /// The name in logs and metrics.
     pub name: String,
-    /// How to reach the broker.
+    /// How to reach the message broker.
     pub connection: ConnectionSettings,
     /// Topics of Kafka, streams of NATS, or queues of RabbitMQ.
     pub topics: Vec<String>,
@@ -29,7 +28,8 @@ pub struct SourceConfig {
     pub dead_letters: DeadLetterPlace,
     /// The most quotes per second on this node. It changes without a new connection.
     pub rate: Option<NonZeroU32>,
-    pub(crate) options: SourceOptions,
+    /// Selects the records to read.
+    pub filter: Filter,
 }
 
 impl SourceConfig {
@@ -49,7 +49,7 @@ impl SourceConfig {
             start: Start::Newest,
             dead_letters: DeadLetterPlace::Log,
             rate: None,
-            options: SourceOptions::default(),
+            filter: Filter::default(),
         }
     }
 
@@ -75,7 +75,7 @@ pub enum Format {
     Protobuf,
 }
 
-/// When a record may be acknowledged to the broker.
+/// When a record may be acknowledged to the message broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Ack {
     /// When the owners of its symbols have it in memory.
@@ -87,10 +87,10 @@ pub enum Ack {
 /// The place for records that can never be accepted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum DeadLetterPlace {
-    /// A topic of the same broker.
+    /// A topic of the same message broker.
     Topic(String),
     /// A file with the name of the feed.
-    Folder {
+    Directory {
         /// Its directory, which is created with the first letter.
         path: PathBuf,
         /// Its largest size.

@@ -15,10 +15,10 @@ use tickwire_store::{DiskSpace, SizeLimit};
 
 use crate::{DeadLetterPlace, decode::Fault};
 
-/// The part of a value that is sent if the broker refuses the whole one. The offset leads to the rest.
+/// The part of a value that is sent if the message broker refuses the whole one. The offset leads to the rest.
 const SHORTENED_BYTES: usize = 256;
 
-/// The most places that a letter lists.
+/// The most indexes of bad quotes that a dead letter lists.
 const PLACES_MAX: usize = 32;
 
 /// A bad record and the reason.
@@ -54,7 +54,7 @@ impl DeadLetters {
         let name = feed.replace(|letter: char| !letter.is_alphanumeric() && letter != '-', "_");
         match place {
             DeadLetterPlace::Topic(topic) => Self::Topic(topic.clone()),
-            DeadLetterPlace::Folder { path, limit } => {
+            DeadLetterPlace::Directory { path, limit } => {
                 Self::File { path: Arc::new(Mutex::new(path.join(name + ".ndjson"))), limit: *limit }
             }
             DeadLetterPlace::Log => Self::Nowhere,
@@ -68,7 +68,7 @@ impl DeadLetters {
             Err(cause) if cause.kind == ErrorKind::NotFound => {
                 Err(BrokerError::new(cause.kind, StoreError::Topic { topic: topic.clone(), cause }))
             }
-            // Sending can need fewer rights than this question.
+            // Other errors are ignored, because sending can need fewer permissions than this check.
             Ok(()) | Err(_) => Ok(()),
         }
     }
@@ -145,7 +145,8 @@ fn text_or_hex(name: &str, bytes: &Bytes) -> (String, Value) {
     }
 }
 
-/// Whether a record is a dead letter. The subjects of a stream or the bindings of a queue can bring the letters of a feed back to it.
+/// Whether a record is a dead letter. The subjects of a stream or the bindings of a queue can bring the letters of a
+/// feed back to it.
 pub(crate) fn is_dead_letter(record: &Record) -> bool {
     record.headers.iter().any(|(name, _)| name == "tickwire-code")
 }
@@ -164,7 +165,7 @@ async fn send(connection: &dyn Connection, topic: &str, records: Vec<OutgoingRec
             record.headers.retain(|(name, _)| name != "symbol");
             record.headers.push(("tickwire-original-bytes".to_owned(), record.value.len().to_string()));
             record.value.truncate(SHORTENED_BYTES);
-            // A broker can also refuse a record for its key.
+            // A message broker can also refuse a record for its key.
             record.key = Some(Bytes::from_static(b"unknown"));
             sent = connection.send(topic, &[record]).await;
         }
@@ -175,11 +176,11 @@ async fn send(connection: &dyn Connection, topic: &str, records: Vec<OutgoingRec
 
 /// Opens the file each time, so that an operator can move it away.
 fn append(path: &Path, limit: SizeLimit, lines: &[u8]) -> io::Result<()> {
-    let folder = path.parent().unwrap_or(path);
-    fs::create_dir_all(folder)?;
+    let directory = path.parent().unwrap_or(path);
+    fs::create_dir_all(directory)?;
     let mut file = OpenOptions::new().append(true).create(true).open(path)?;
     let size = file.metadata()?.len();
-    if size >= limit.refused_bytes(size, DiskSpace::of(folder)) {
+    if size >= limit.refused_bytes(size, DiskSpace::of(directory)) {
         let message = format!("the file has no room beyond its {size} bytes; move it away");
         return Err(io::Error::new(io::ErrorKind::FileTooLarge, message));
     }
@@ -187,5 +188,5 @@ fn append(path: &Path, limit: SizeLimit, lines: &[u8]) -> io::Result<()> {
     // The next attempt must not continue half a line.
     file.write_all(lines).inspect_err(|_| drop(file.set_len(size)))?;
     file.sync_data()?;
-    if size == 0 { fs::File::open(folder)?.sync_all() } else { Ok(()) }
+    if size == 0 { fs::File::open(directory)?.sync_all() } else { Ok(()) }
 }

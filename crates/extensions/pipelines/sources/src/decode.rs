@@ -1,4 +1,5 @@
-//! Turns the records of a partition into quotes. Pure: a record gives the same quotes with the same marks on every node.
+//! Turns the records of a partition into quotes. Pure: a record gives the same quotes, with the same `publisher` and
+//! `pseq`, on every node.
 
 mod advice;
 
@@ -7,11 +8,9 @@ use std::{borrow::Cow, collections::VecDeque};
 use smol_str::SmolStr;
 use tickwire_connectors::Record;
 use tickwire_quotes::{
-    Batch, FieldNames, Filter, PublisherMark, Quote, RecordOrigin, Rejected, Rejection,
+    Batch, BatchParts, FieldNames, Filter, Indexed, PublisherMark, Quote, RecordOrigin, Rejected, Rejection,
     decode::BodyError,
-    decode_body, decode_signed_publish, insert_notices,
-    internal::{BatchParts, Indexed, identify},
-    json_elements,
+    decode_body, decode_signed_publish, identify, insert_notices, json_elements,
     text::{split_lines, to_utf8, without_padding},
 };
 
@@ -97,7 +96,8 @@ impl Decoder {
         Some(self.with_advice(Fault { places, ..Fault::of_quote((*index).into(), rejection) }, record))
     }
 
-    /// Decodes the quotes with these `pseq` again, in their order. So no copy of a quote is kept for the rare case that it is needed twice.
+    /// Decodes the quotes with these `pseq` again, in their order. That is rarely needed, and saves keeping a copy of
+    /// every quote.
     pub(crate) fn decode_again(&self, records: &[Record], pseqs: &[u64]) -> VecDeque<Quote> {
         let mut pseqs = pseqs.to_vec();
         pseqs.sort_unstable();
@@ -111,7 +111,8 @@ impl Decoder {
         quotes
     }
 
-    /// The symbol for JSON that has none. Without a subject or a routing key of their own, all records have the topic as their key.
+    /// The symbol for a JSON record that has none. A key that equals the topic is ignored, because records without a
+    /// subject or routing key of their own all have that key.
     fn symbol_of<'a>(&self, record: &'a Record) -> Option<Cow<'a, str>> {
         let header =
             record.headers.iter().find(|(name, _)| name.eq_ignore_ascii_case("symbol")).map(|(_, value)| value);
@@ -228,7 +229,7 @@ fn rename_lines(fields: &Fields, text: &[u8], symbol: Option<&str>) -> Vec<u8> {
     out
 }
 
-/// The payload after the prefix of a schema registry: a zero, and an id of four bytes. Text in UTF-16 can begin with one zero, but not with two.
+/// The payload after the prefix of a schema registry: a zero, and an id of four bytes.
 fn without_schema_id(value: &[u8]) -> Option<&[u8]> {
     match value {
         [0, 0, _, _, _, payload @ ..] => Some(payload),
@@ -236,7 +237,8 @@ fn without_schema_id(value: &[u8]) -> Option<&[u8]> {
     }
 }
 
-/// For protobuf, the prefix continues with the position of the message in its schema: a count, and that many numbers, all as zigzag varints.
+/// For protobuf, the prefix continues with the position of the message in its schema: a count, and that many numbers,
+/// all as zigzag varints.
 fn without_message_indexes(mut payload: &[u8]) -> Option<&[u8]> {
     let count = prost::encoding::decode_varint(&mut payload).ok()? / 2;
     for _ in 0..count {

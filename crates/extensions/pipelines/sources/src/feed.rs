@@ -1,4 +1,5 @@
-//! One feed: its connection to the broker, its rate and its status. It waits for the broker for as long as it takes.
+//! One feed: its connection to the message broker, its rate and its status. It waits for the message broker for as long
+//! as it takes.
 
 pub(crate) mod rewind;
 mod session;
@@ -35,7 +36,7 @@ use crate::{
 /// The pauses before a connection, a partition or a dead letter is tried again.
 const RETRIES: Backoff = Backoff { first: Duration::from_millis(100), cap: Duration::from_secs(3) };
 
-/// The most quotes in one offer. They hold a shard for less than a millisecond.
+/// The most quotes that are given to the market at once. They lock a shard for less than a millisecond.
 const OFFER_QUOTES_MAX: u32 = 1_000;
 
 /// Limits the log lines about an error that lasts, about bad records, and about expired records.
@@ -64,7 +65,7 @@ struct Pace {
     used_until: Instant,
 }
 
-/// The facts from which the status follows.
+/// What the status of the feed is computed from.
 #[derive(Debug, Default)]
 struct Facts {
     is_connected: bool,
@@ -207,7 +208,7 @@ impl Feed {
         }
     }
 
-    /// Reports records that the broker has removed before they were read.
+    /// Reports records that the message broker has removed before they were read.
     pub(crate) fn report_expired(&self, Partition { topic, index, .. }: &Partition, records: u64) {
         if records == 0 {
             return;
@@ -235,7 +236,8 @@ impl Feed {
         tracing::error!(feed = self.config.name, topic, partition = index, "{message}");
     }
 
-    /// Reports the messages that a quorum queue has delivered before. It tells nobody when it drops one.
+    /// Reports the messages that a quorum queue has delivered before, because the queue silently drops those that reach
+    /// its delivery limit.
     pub(crate) fn report_redelivered(&self, Partition { topic, .. }: &Partition, records: &[Record]) {
         let headers = records.iter().flat_map(|record| &record.headers);
         let messages = headers.filter(|(name, count)| name == DELIVERY_COUNT && count != "0").count();

@@ -1,8 +1,8 @@
 //! Feeds that read quotes and trades from message brokers.
 //!
-//! Start with [`Sources`], which runs the feeds of a node. A `feed` keeps a connection and reads the partitions that the pure `assignment` gives to
-//! this node. For each one, a `partition` reader decodes records, offers them to the market, and commits the offset that the pure `unacknowledged`
-//! permits.
+//! Start with [`Sources`], which runs the feeds of a node. A `feed` keeps a connection and reads the partitions that
+//! the pure `assignment` gives to this node. For each one, a `partition` reader decodes records, offers them to the
+//! market, and commits the offset that the pure `unacknowledged` permits.
 
 mod assignment;
 mod bookmarks;
@@ -20,14 +20,10 @@ mod status;
 #[cfg(test)]
 mod tests;
 mod unacknowledged;
-mod unstable;
-pub use self::unstable::*;
 mod wire;
 
 pub use config::{Ack, DeadLetterPlace, Format, SourceConfig};
 pub use mutation::SourceMutation;
 pub use sources::{SourceSeams, Sources};
 pub use status::{PartitionStatus, SourceState, SourceStatus};
-#[doc(inline)]
-pub use tickwire_quotes::rename_reserved_publishers;
-pub use tickwire_quotes::{FieldError, Fields};
+pub use tickwire_quotes::{FieldError, Fields, Filter};

@@ -1,4 +1,5 @@
-//! The metrics of feeds from brokers. They also have some of the [metrics of all feeds](tickwire_feeds::metrics).
+//! The metrics of feeds from message brokers. They also have some of the [metrics of all
+//! feeds](tickwire_feeds::metrics).
 
 use metrics::{Counter, Gauge, Unit, counter, describe_counter, describe_gauge, gauge};
 use tickwire_feeds::metrics as all_feeds;
@@ -19,7 +20,7 @@ pub const UNACKNOWLEDGED: &str = "tickwire_feed_unacknowledged_bytes";
 pub const DEAD_LETTERS: &str = "tickwire_feed_dead_letters_total";
 /// Quotes that were handled a second time to get them into a log, by `reason`: `owner_lost` or `owner_without_log`.
 pub const REPEATED: &str = "tickwire_feed_repeated_total";
-/// Offsets that the broker had removed before they were read.
+/// Offsets that the message broker had removed before they were read.
 pub const EXPIRED: &str = "tickwire_feed_expired_total";
 const FILTERED: &str = "tickwire_feed_filtered_total";
 const REPLACED: &str = "tickwire_feed_replaced_total";

@@ -1,8 +1,8 @@
 //! Deliberate bugs in the reading of partitions.
 
 tickwire_faults::mutations! {
-    /// A deliberate bug in the assignment of partitions, or in the acknowledgement of records. The simulator must find each of them.
-    #[non_exhaustive]
+    /// A deliberate bug in the assignment of partitions, or in the acknowledgement of records. The simulator must find
+    /// each of them.
     SourceMutation:
 
     /// A node leaves partitions to nodes that do not have the feed.

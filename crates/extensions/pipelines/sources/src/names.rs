@@ -28,15 +28,16 @@ impl PartitionKey {
     }
 }
 
-/// The publisher of the quotes of a partition. `reading` identifies one period of reading. It only counts if the offsets start again with each.
-/// Otherwise `generation` tells the records apart that have had the same offset.
+/// The `publisher` of the quotes from a partition. If the partition has no offsets, numbers start again whenever it is
+/// opened, and `reading` tells these periods apart. Otherwise, `generation` tells apart records that have had the same
+/// offset.
 pub(crate) fn publisher(partition: &Partition, reading: &str, generation: u32) -> SmolStr {
     let generation = if generation == 0 { String::new() } else { generation.to_string() };
     let reading = if partition.has_offsets { &generation } else { reading };
     partition_publisher(hash(&[&partition.topic_id, &partition.index.to_string(), reading]))
 }
 
-/// Stands for a partition and for those that have had its name before.
+/// A hash that stays the same if the topic of a partition is deleted and created again.
 pub(crate) fn lasting_name(config: &SourceConfig, partition: &Partition) -> u64 {
     let mut servers = config.connection.servers.clone();
     servers.sort();
@@ -46,7 +47,7 @@ pub(crate) fn lasting_name(config: &SourceConfig, partition: &Partition) -> u64 
 
 /// Tells two records with the same offset apart.
 pub(crate) fn checksum(record: &Record) -> u64 {
-    /// Records can be large, and their starts differ.
+    /// Records can be large, and their first bytes are enough to tell them apart.
     const BYTES_MAX: usize = 1_024;
     let time = record.timestamp_us.unwrap_or_default().to_le_bytes();
     fnv(time.iter().chain(record.key.iter().flatten()).chain(&record.value).copied().take(BYTES_MAX))
@@ -66,10 +67,9 @@ fn fnv(bytes: impl Iterator<Item = u8>) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use tickwire_quotes::Quote;
+    use tickwire_quotes::{Quote, rename_reserved_publishers};
 
     use super::*;
-    use crate::rename_reserved_publishers;
 
     /// Receivers drop repeated rows by this name, so it must never change.
     #[test]

@@ -8,7 +8,7 @@ use tickwire_faults::mutated;
 use tickwire_market::{Clock, Market};
 use tickwire_pubsub::{
     NodeId,
-    requests::{CallError, Handlers, PeerClient},
+    requests::{Handlers, PeerClient},
 };
 use tokio::sync::Notify;
 
@@ -24,7 +24,8 @@ pub(crate) const TICK: Duration = Duration::from_millis(100);
 
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A log that is not synced in this time counts as absent. Then a full disk on one node does not stop the readers on the others.
+/// A log that is not synced in this time counts as absent. Then a full disk on one node does not stop the readers on
+/// the others.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
@@ -92,11 +93,7 @@ impl Node {
 
     /// Whether another node has all its earlier ticks on a disk. `None` if there is no answer.
     pub(crate) async fn is_logged_at(&self, node: &NodeId) -> Option<bool> {
-        match self.peers.ask(node, &SyncLog, SYNC_TIMEOUT * 2).await {
-            Ok(is_logged) => Some(is_logged),
-            Err(CallError::NotUnderstood) => Some(false),
-            Err(CallError::Request(_)) => None,
-        }
+        self.peers.ask(node, &SyncLog, SYNC_TIMEOUT * 2).await.ok()
     }
 
     /// Sends the announcement of this node to the nodes that do not have it. Never returns.

@@ -1,4 +1,5 @@
-//! Reads one partition. Records are offered to the market one batch at a time. Beside that, and without holding it up, offsets are committed.
+//! Reads one partition, and offers its records to the market one batch at a time. Offsets are committed concurrently,
+//! so that commits do not delay quotes.
 
 mod confirm;
 mod offer;
@@ -26,16 +27,18 @@ const RECORDS_MAX: usize = 1_000;
 /// After a crash, the records of this time are read again.
 const COMMIT_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The offset of a quiet partition is committed again after this time. A second reader may have committed a lower one, and Kafka removes the
-/// offsets of a group without members some days after their last commit.
+/// The offset of a quiet partition is committed again after this time. A second reader may have committed a lower one,
+/// and Kafka removes the offsets of a group without members some days after their last commit.
 const COMMIT_REFRESH: Duration = Duration::from_secs(10);
 
 const LAG_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long a reader that must stop may take for its last batch, and then for its last commit. The next reader waits in this time.
+/// How long a reader that must stop may take for its last batch, and then for its last commit. The next reader waits in
+/// this time.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A partition that cannot be opened for this long is left to other nodes. A broker needs some seconds to elect a leader.
+/// A partition that cannot be opened for this long is left to other nodes. A message broker needs some seconds to elect
+/// a leader.
 const DECLINE_AFTER: Duration = Duration::from_secs(5);
 
 /// Why a reader has ended.
@@ -76,10 +79,11 @@ struct Reading<'a> {
     head: Mutex<Head>,
 }
 
-/// How far the reader is in time.
+/// The time up to which the reader has caught up, from which its lag is computed.
 #[derive(Debug, Clone, Copy)]
 struct Head {
-    /// The time of the newest record that was read, or the last time at which no record waited, in microseconds since the Unix epoch.
+    /// The time of the newest record that was read, or the last time at which no record waited, in microseconds since
+    /// the Unix epoch.
     unix_us: Option<i64>,
     /// Whether the reader waits for records.
     is_idle: bool,
@@ -179,7 +183,7 @@ impl<'a> Reading<'a> {
         let this_reading = format!("{} {}", node.peers.local(), node.clock.now().unix_us);
         let decoder = Decoder {
             format: reader.feed.config.format.clone(),
-            filter: reader.feed.config.options.filter.clone(),
+            filter: reader.feed.config.filter.clone(),
             topic: reader.partition.topic.clone(),
             publisher: names::publisher(&reader.partition, &this_reading, bookmark.generation),
             uses_message_ids: !reader.partition.has_offsets,
@@ -223,7 +227,7 @@ impl<'a> Reading<'a> {
                 self.reader.feed.report_expired(&self.reader.partition, removed);
                 self.reader.feed.report_redelivered(&self.reader.partition, records);
                 if std::mem::take(&mut is_first) {
-                    self.report_doubts(records);
+                    self.report_warnings(records);
                 }
                 let unix_us = first.timestamp_us.unwrap_or_else(|| self.reader.feed.node.clock.now().unix_us);
                 self.advance_head(unix_us, false);
@@ -233,11 +237,11 @@ impl<'a> Reading<'a> {
         }
     }
 
-    fn report_doubts(&self, records: &[Record]) {
+    fn report_warnings(&self, records: &[Record]) {
         let Partition { topic, index, .. } = &self.reader.partition;
         let feed = &self.reader.feed.config.name;
-        for doubt in self.decoder.doubts(records) {
-            tracing::warn!(feed, topic, partition = index, "{doubt}");
+        for warning in self.decoder.warnings(records) {
+            tracing::warn!(feed, topic, partition = index, "{warning}");
         }
     }
 
@@ -261,7 +265,8 @@ impl<'a> Reading<'a> {
         Ok(())
     }
 
-    /// Returns only if a queue refuses an acknowledgement. Offsets are committed again later, and quotes flow in the meantime.
+    /// Returns only if a queue refuses an acknowledgement. Offsets are committed again later, and quotes flow in the
+    /// meantime.
     async fn commit_repeatedly(&self) -> BrokerError {
         let has_offsets = self.reader.partition.has_offsets;
         let mut done = self.done.subscribe();
@@ -285,7 +290,7 @@ impl<'a> Reading<'a> {
         }
     }
 
-    /// Returns when the broker does not answer. Reading alone does not show this.
+    /// Returns when the message broker does not answer. Reading alone does not show this.
     async fn measure_lag(&self) -> BrokerError {
         let PartitionReader { feed, hash, .. } = self.reader;
         let mut is_first = true;

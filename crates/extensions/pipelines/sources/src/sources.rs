@@ -1,10 +1,10 @@
-//! The feeds from brokers that run on one node.
+//! The feeds from message brokers that run on one node.
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use futures_util::future::{join, join_all};
 use parking_lot::Mutex;
-use tickwire_connectors::{BrokerError, ConnectionSettings, Connector};
+use tickwire_connectors::{BrokerError, ConnectionSettings, Connector, Start};
 use tickwire_market::{Clock, Market};
 use tickwire_pubsub::requests::{Handlers, PeerClient};
 use tokio::sync::Notify;
@@ -30,7 +30,8 @@ pub struct SourceSeams {
     pub cancel: CancellationToken,
 }
 
-/// The feeds of a node. Every node needs this, also without feeds, because readers on other nodes ask it about its tick log.
+/// The feeds of a node. Every node needs this, also without feeds, because readers on other nodes ask it about its tick
+/// log.
 #[derive(Debug)]
 pub struct Sources {
     node: Arc<Node>,
@@ -87,8 +88,13 @@ impl Sources {
         }
     }
 
-    pub(crate) fn feed(&self, name: &str) -> Option<Arc<Feed>> {
-        self.running.lock().iter().map(|running| &running.feed).find(|feed| feed.config.name == name).cloned()
+    /// Lets the partitions that this node reads continue at another record. Returns the result in words.
+    ///
+    /// # Errors
+    /// The reason why a partition stays where it is.
+    pub async fn rewind(&self, name: &str, start: Start) -> Result<String, String> {
+        let running = self.running.lock().iter().find(|running| running.feed.config.name == name).cloned();
+        running.ok_or("the node has no feed from a message broker with this name")?.feed.rewind(start).await
     }
 
     /// Answers the feeds of other nodes.
@@ -107,27 +113,19 @@ impl Sources {
         self.cancel.run_until_cancelled(join(self.node.announce(), save)).await;
     }
 
-    /// Runs exactly these feeds. A feed continues if nothing but its rate has changed. The others commit and stop before new ones start.
-    /// `connector` is [`tickwire_connectors::connector`], except in tests.
+    /// Runs exactly these feeds. A feed continues if nothing but its rate has changed. The others commit and stop
+    /// before new ones start. `connector` is [`tickwire_connectors::connector`], except in tests.
     pub async fn replace(
         &self,
         configs: &[SourceConfig],
         connector: impl Fn(&ConnectionSettings) -> Result<Arc<dyn Connector>, BrokerError>,
-    ) {
-        self.run_only(configs, move |config| connector(&config.connection)).await;
-    }
-
-    pub(crate) async fn run_only(
-        &self,
-        configs: &[SourceConfig],
-        connector: impl Fn(&SourceConfig) -> Result<Arc<dyn Connector>, BrokerError>,
     ) {
         let before = self.running.lock().clone();
         let is_ending = |running: &&Running| !configs.iter().any(|config| running.feed.config.can_become(config));
         join_all(before.iter().filter(is_ending).map(Running::end)).await;
         let keep_or_start = |config: &SourceConfig| {
             let kept = before.iter().find(|running| running.feed.config.can_become(config)).cloned();
-            let running = kept.unwrap_or_else(|| self.start(config, connector(config)));
+            let running = kept.unwrap_or_else(|| self.start(config, connector(&config.connection)));
             running.feed.set_rate(config.rate);
             running
         };

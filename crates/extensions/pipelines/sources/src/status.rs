@@ -7,7 +7,7 @@ use tickwire_connectors::BrokerKind;
 /// The state of a feed on this node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SourceState {
-    /// It waits for the broker.
+    /// It waits for the message broker.
     Connecting,
     /// It reads its partitions.
     Reading,
@@ -35,11 +35,10 @@ impl SourceState {
 
 /// A feed on this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct SourceStatus {
     /// The configured name.
     pub name: String,
-    /// The broker.
+    /// The message broker.
     pub kind: BrokerKind,
     /// What it does.
     pub state: SourceState,
@@ -47,7 +46,7 @@ pub struct SourceStatus {
     pub reconnects: u64,
     /// The records that became dead letters since the start of the feed.
     pub bad_records: u64,
-    /// The records that the broker has removed before this node read them.
+    /// The records that the message broker has removed before this node read them.
     pub expired: u64,
     /// The newest error or bad record, also if it is over.
     pub last_error: Option<String>,
@@ -65,7 +64,6 @@ impl SourceStatus {
 
 /// A partition that this node reads.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct PartitionStatus {
     /// The topic, stream or queue.
     pub topic: String,
@@ -75,7 +73,7 @@ pub struct PartitionStatus {
     pub position: Option<u64>,
     /// The offset at which another node would continue.
     pub committed: Option<u64>,
-    /// The offsets from the position to the end, if the broker knows them.
+    /// The offsets from the position to the end, if the message broker knows them.
     pub lag_records: Option<u64>,
     /// The age of the records that are read now. Zero if none wait.
     pub lag: Duration,

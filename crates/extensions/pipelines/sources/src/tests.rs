@@ -1,4 +1,4 @@
-//! One node reads a broker in memory, in virtual time. The simulator has the tests with several nodes.
+//! One node reads a message broker in memory, in virtual time. The simulator has the tests with several nodes.
 
 use std::{
     num::NonZeroU32,
@@ -83,8 +83,9 @@ impl Bench {
             pubsub: pubsub.clone(),
             clock: clock.clone(),
             taps: vec![],
+            recorder: Some(log.clone()),
         };
-        let market = Market::with_recorder(market, seams, Some(log.clone()));
+        let market = Market::new(market, seams);
         let cancel = CancellationToken::new();
         let sources =
             Sources::new(SourceSeams { market, peers, clock: clock.clone(), tasks: TaskTracker::new(), cancel });
@@ -250,19 +251,20 @@ async fn bad_record_stops_its_partition_only_while_it_cannot_be_stored() {
     assert_eq!((letters[2].value.len(), &*header(&letters[2], "tickwire-original-bytes")), (256, "2000"));
 }
 
-fn with_full_file_of_dead_letters(folder: &Path) -> (Bench, PathBuf) {
-    let file = folder.join("a_feed.ndjson");
+fn with_full_file_of_dead_letters(directory: &Path) -> (Bench, PathBuf) {
+    let file = directory.join("a_feed.ndjson");
     std::fs::write(&file, [b'\n'; 1_000]).unwrap();
 
     let mut bench = Bench::new();
-    bench.config.dead_letters = DeadLetterPlace::Folder { path: folder.to_owned(), limit: SizeLimit::Fixed(1_000) };
+    bench.config.dead_letters =
+        DeadLetterPlace::Directory { path: directory.to_owned(), limit: SizeLimit::Fixed(1_000) };
     (bench, file)
 }
 
 #[tokio::test(start_paused = true)]
 async fn full_file_of_dead_letters_does_not_stop_quotes() {
-    let folder = tempfile::tempdir().unwrap();
-    let (bench, path) = with_full_file_of_dead_letters(folder.path());
+    let directory = tempfile::tempdir().unwrap();
+    let (bench, path) = with_full_file_of_dead_letters(directory.path());
     bench.push(r#"{"symbol":"A","bid":"x"}"#);
     bench.push_bids(1..=1);
     bench.apply().await;
@@ -274,8 +276,8 @@ async fn full_file_of_dead_letters_does_not_stop_quotes() {
 
 #[tokio::test(start_paused = true)]
 async fn full_file_of_dead_letters_stops_a_logged_feed_until_it_is_moved_away() {
-    let folder = tempfile::tempdir().unwrap();
-    let (mut bench, path) = with_full_file_of_dead_letters(folder.path());
+    let directory = tempfile::tempdir().unwrap();
+    let (mut bench, path) = with_full_file_of_dead_letters(directory.path());
     bench.config.ack = Ack::Logged;
     bench.push(r#"{"symbol":"A","bid":"x"}"#);
     bench.push(&b"\x80\x01"[..]);
@@ -457,7 +459,7 @@ async fn offset_of_a_quiet_partition_is_committed_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn queue_is_acknowledged_at_once_and_its_message_ids_drop_repetitions() {
+async fn queue_is_acknowledged_at_once_and_its_message_ids_drop_duplicates() {
     let bench = Bench::new();
     bench.broker.create_queue(TOPIC);
     bench.apply().await;

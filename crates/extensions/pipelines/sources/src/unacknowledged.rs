@@ -1,7 +1,7 @@
 //! Decides up to which offset a partition may be acknowledged. Pure.
 //!
-//! A batch is done when each node that has handled its quotes has confirmed that they are on a disk. If such a node dies first, the quotes are
-//! offered again.
+//! A batch is done when each node that has handled its quotes has confirmed that they are on a disk. If such a node
+//! dies first, the quotes are offered again.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -12,16 +12,18 @@ use tickwire_pubsub::{NodeId, View};
 
 use crate::SourceMutation;
 
-/// The partitions of a feed share this size, and pause above it. It is about a second at full speed, and a log is synced ten times a second.
+/// The partitions of a feed share this size, and pause above it. It is about a second at full speed, and a log is
+/// synced ten times a second.
 const BYTES_MAX: usize = 32 << 20;
 
-/// Records that follow each other, and the nodes that have their quotes in memory.
+/// Consecutive records, and the nodes that have their quotes only in memory.
 #[derive(Debug, Default)]
 pub(crate) struct Span {
     pub(crate) records: Vec<Record>,
     /// The offset to commit when they are done.
     pub(crate) next: u64,
-    /// The nodes that have not confirmed yet. The entry of the reading node lists no quotes, because that node loses them only when it ends.
+    /// The nodes that have not confirmed yet, each with the `pseq` of its quotes. The entry of the reading node lists
+    /// none, because if that node dies, the next reader repeats the records anyway.
     pub(crate) receivers: Receivers,
 }
 
@@ -121,7 +123,8 @@ impl Unacknowledged {
         self.waiting.drain(..count).next_back().map(|waiting| waiting.span.next)
     }
 
-    /// Removes all spans if a receiver has died. Returns them as one, with the `pseq` of the quotes to offer before it is pushed again.
+    /// Removes all spans if a receiver has died. Returns them as one, with the `pseq` of the quotes to offer before it
+    /// is pushed again.
     pub(crate) fn take_back(&mut self, view: &View) -> Option<(Span, Vec<u64>)> {
         if self.receivers.iter().all(|node| view.is_alive(node)) {
             return None;

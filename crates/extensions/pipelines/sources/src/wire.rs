@@ -10,7 +10,8 @@ use tickwire_pubsub::{
 
 use crate::{assignment::Announcement, bookmarks::Bookmark};
 
-/// The bookmarks come with each announcement, so a node has them before it takes a partition that another one has released.
+/// The bookmarks come with each announcement, so a node has them before it takes a partition that another one has
+/// released.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct FeedNews {
     pub(crate) announcement: Announcement,
@@ -68,7 +69,8 @@ impl Request for SyncLog {
     const NUMBER: u32 = 21;
     const ANSWER_NUMBER: u32 = 20;
 
-    /// It is sent after the answers to the quotes, so it needs no order. Claims and joins must not wait for it.
+    /// It is sent only after the quotes were answered, so it cannot overtake them. The bulk lane keeps it from delaying
+    /// claims and joins.
     fn lane(&self) -> Lane {
         Lane::Bulk
     }

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use tickwire_trust::{PEM_BYTES_MAX, read_bounded};
+use tickwire_trust::{PEM_BYTES_MAX, decode_text, read_bounded};
 
 use crate::{BrokerError, Credentials, ErrorKind};
 
@@ -17,8 +17,8 @@ pub(super) async fn password(credentials: &Credentials) -> Result<String, Broker
 }
 
 pub(super) async fn secret(file: &Path) -> Result<String, BrokerError> {
-    let text = String::from_utf8(read(file).await?).map_err(|_| unusable(file, "it is not UTF-8"))?;
-    Ok(text.trim_start_matches('\u{feff}').trim_end_matches(['\n', '\r']).to_owned())
+    let text = decode_text(&read(file).await?).map_err(|error| unusable(file, error))?;
+    Ok(text.trim_end_matches(['\n', '\r']).to_owned())
 }
 
 pub(super) fn unusable(file: &Path, reason: impl std::fmt::Display) -> BrokerError {

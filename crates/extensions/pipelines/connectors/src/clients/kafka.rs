@@ -1,4 +1,5 @@
-//! Kafka, without a consumer group: the caller chooses the partitions, and only the offsets are stored under the name of a group.
+//! Kafka, without a consumer group: the caller chooses the partitions, and only the offsets are stored under the name
+//! of a group.
 
 mod fetch;
 mod login;
@@ -25,46 +26,41 @@ use tokio::{
 use self::fetch::{Fetcher, Skipped};
 use super::{CLIENT_NAME, stream_reader::reader};
 use crate::{
-    BrokerError, Compression, Connection, ConnectionOptions, ConnectionSettings, ErrorKind, OpenPartition,
-    OutgoingRecord, Partition, Progress, Start,
+    BrokerError, Compression, Connection, ConnectionSettings, ErrorKind, OpenPartition, OutgoingRecord, Partition,
+    Progress, Start,
 };
 
-/// The time for one request, and for the repeats of a request about topics or offsets.
+/// The timeout of one request, and of all attempts of a request about topics or offsets.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(8);
 /// Shorter than `CALL_TIMEOUT`, so that no record of a failed batch is still waiting when the caller repeats the batch.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time that a send waits for a missing topic.
 const TOPIC_TIMEOUT: Duration = Duration::from_secs(3);
-/// A quarter of the largest batch that a broker accepts by default.
+/// A quarter of the largest batch that a message broker accepts by default.
 const SEND_BATCH_BYTES: usize = 256 << 10;
 
 struct KafkaConnection {
     servers: String,
     security: AuthConfig,
     settings: ConnectionSettings,
-    options: ConnectionOptions,
     /// The contents of the files from which `security` was made.
     secrets: Vec<Option<Vec<u8>>>,
     kafka: Kafka,
     admin: Arc<AdminClient>,
-    /// Created by the first send, because a user that only reads may lack the right to have one.
+    /// Created by the first send, because a user who only reads may not be allowed to create a producer.
     producer: OnceCell<Producer>,
 }
 
-pub(super) async fn connect(
-    settings: &ConnectionSettings,
-    options: &ConnectionOptions,
-) -> Result<Arc<dyn Connection>, BrokerError> {
+pub(super) async fn connect(settings: &ConnectionSettings) -> Result<Arc<dyn Connection>, BrokerError> {
     let servers = settings.servers.join(",");
-    let secrets = login::secrets(settings, options.oauth.as_ref()).await;
-    let security = login::security(settings, options.oauth.as_ref()).await?;
+    let secrets = login::secrets(settings).await;
+    let security = login::security(settings).await?;
     let kafka = dial(&servers, &security).await?;
     let admin = Arc::new(kafka.admin().default_api_timeout(REQUEST_TIMEOUT));
     Ok(Arc::new(KafkaConnection {
         servers,
         security,
         settings: settings.clone(),
-        options: options.clone(),
         secrets,
         kafka,
         admin,
@@ -98,7 +94,8 @@ impl Connection for KafkaConnection {
 
     async fn open(&self, partition: &Partition, group: &str, start: Start) -> Result<OpenPartition, BrokerError> {
         check_same_topic(&self.admin, partition).await?;
-        // A broker answers the requests of a socket in their order. On a shared socket, a quiet partition would delay all others.
+        // A message broker answers the requests of a socket in their order. On a shared socket, a quiet partition would
+        // delay all others.
         let kafka = dial(&self.servers, &self.security).await?;
         let place = place_of(partition);
         let fetcher =
@@ -151,11 +148,11 @@ impl Connection for KafkaConnection {
 }
 
 impl KafkaConnection {
-    /// The library opens further sockets with the secrets of the first one. So the connection ends as soon as the broker takes newer ones.
+    /// The library keeps using the credentials of the first socket. So this ends the connection as soon as the files
+    /// have newer ones that the message broker accepts.
     async fn check_secrets(&self) -> Result<(), BrokerError> {
-        let oauth = self.options.oauth.as_ref();
-        if login::secrets(&self.settings, oauth).await != self.secrets
-            && let Ok(security) = login::security(&self.settings, oauth).await
+        if login::secrets(&self.settings).await != self.secrets
+            && let Ok(security) = login::security(&self.settings).await
             && dial(&self.servers, &security).await.is_ok()
         {
             return Err(BrokerError::new(
@@ -166,9 +163,9 @@ impl KafkaConnection {
         Ok(())
     }
 
-    /// By default, the producer is idempotent and waits for all replicas. So its own repeats keep the order.
+    /// By default, the producer is idempotent and waits for all replicas, so its retries keep the order.
     async fn start_producer(&self) -> Result<Producer, BrokerError> {
-        let compression = match self.options.compression {
+        let compression = match self.settings.compression {
             Compression::Lz4 => krafka::Compression::Lz4,
             Compression::Gzip => krafka::Compression::Gzip,
             Compression::Snappy => krafka::Compression::Snappy,
@@ -216,12 +213,13 @@ async fn describe(admin: &AdminClient, topic: &str) -> Result<TopicDescription, 
         .map_err(|error| about(topic, error))
 }
 
-/// The id is random, so it also tells clusters apart. Brokers before version 2.8 have none.
+/// The id is random, so it also tells clusters apart. Message brokers before version 2.8 have none.
 fn id_of(id: [u8; 16]) -> Option<String> {
     Some(u128::from_be_bytes(id)).filter(|id| *id != 0).map(|id| format!("kafka/{id:032x}"))
 }
 
-/// Requests name a topic, so an offset of the former topic would make the group skip records of the new one.
+/// Fails if the topic was deleted and created again. Requests identify a topic only by its name, so committing an old
+/// offset would make the group skip records of the new topic.
 async fn check_same_topic(admin: &AdminClient, partition: &Partition) -> Result<(), BrokerError> {
     if id_of(describe(admin, &partition.topic).await?.topic_id).is_some_and(|id| id != partition.topic_id) {
         return Err(partition.created_again());
@@ -241,7 +239,7 @@ fn outgoing(topic: &str, record: &OutgoingRecord) -> krafka::Record {
     outgoing
 }
 
-/// The end does not include open transactions.
+/// The end of a partition excludes the records of open transactions.
 async fn list_offset(admin: &AdminClient, place: &TopicPartition, spec: OffsetSpec) -> Result<u64, BrokerError> {
     let listed = admin.list_offsets([(place.clone(), spec)], ListOffsetsOptions::default().read_committed(true)).await;
     Ok(only_answer(listed)?.offset.cast_unsigned())
@@ -285,7 +283,7 @@ fn classify(error: KrafkaError) -> BrokerError {
             ErrorCode::UnsupportedCompressionType | ErrorCode::UnsupportedForMessageFormat => {
                 return BrokerError::new(ErrorKind::Unsupported, format!("{error}; try compression = \"none\""));
             }
-            // A broker refuses commits from outside while a group has members.
+            // A message broker refuses commits from outside while a group has members.
             ErrorCode::UnknownMemberId => {
                 return BrokerError::new(
                     ErrorKind::Unsupported,

@@ -36,8 +36,8 @@ use super::{
     stream_reader::reader,
 };
 use crate::{
-    BrokerError, Connection, ConnectionOptions, ConnectionSettings, ErrorKind, OpenPartition, OutgoingRecord,
-    Partition, Progress, Record, Start,
+    BrokerError, Connection, ConnectionSettings, ErrorKind, OpenPartition, OutgoingRecord, Partition, Progress, Record,
+    Start,
 };
 
 /// The bucket with the offsets of all groups and streams.
@@ -50,26 +50,23 @@ const SUBJECT_BYTES_MAX: usize = 2_048;
 #[derive(Clone)]
 struct NatsConnection {
     context: jetstream::Context,
-    /// The server does not answer a forbidden request. It reports the missing right separately.
+    /// The server does not respond to a forbidden request, and reports the missing permission in a separate event.
     violation: Arc<OnceLock<String>>,
 }
 
-pub(super) async fn connect(
-    settings: &ConnectionSettings,
-    options: &ConnectionOptions,
-) -> Result<Arc<dyn Connection>, BrokerError> {
+pub(super) async fn connect(settings: &ConnectionSettings) -> Result<Arc<dyn Connection>, BrokerError> {
     let mut login = Auth::new();
     if let Some(credentials) = &settings.credentials {
         login.username = Some(credentials.username.clone());
         login.password = Some(files::password(credentials).await?);
     }
-    let creds = match &options.creds_file {
+    let creds = match &settings.creds_file {
         Some(file) => Some(Creds::read(file).await?),
         None => None,
     };
     let has_login = creds.is_some() || settings.credentials.is_some();
-    // The library must not reconnect automatically. It would send the end of a batch whose start was lost, and the stream would have them in the
-    // wrong order. It has no option for that, so later logins fail.
+    // The library must not reconnect by itself, because it would send the end of a batch whose start was lost, and so
+    // reorder the stream. It has no option for that, so this makes every later login fail.
     let was_connected = Arc::new(AtomicBool::new(false));
     let is_repeat = was_connected.clone();
     let options = ConnectOptions::with_auth_callback(move |challenge| {
@@ -91,7 +88,7 @@ pub(super) async fn connect(
     });
     if let Some(tls) = &settings.tls {
         options = tls.ca.iter().cloned().fold(options.require_tls(true), ConnectOptions::add_root_certificates);
-        if let Some(client) = &tls.client {
+        if let Some(client) = &tls.identity {
             options = options.add_client_certificate(client.cert.clone(), client.key.clone());
         }
     }
@@ -169,7 +166,8 @@ impl Connection for NatsConnection {
         let messages = messages.map_err(move |error| connection.failure(error));
         let origin = (self.clone(), partition.clone());
         let records = messages.and_then(move |message| {
-            // The library replaces a lost consumer at the old sequence, also in a stream that was created again.
+            // The library replaces a lost consumer and continues at the old sequence number, even if the stream was
+            // created again in the meantime.
             let replaced = message.info().ok().filter(|info| info.consumer != checked);
             let unchecked = replaced.map(|info| {
                 info.consumer.clone_into(&mut checked);
@@ -182,7 +180,8 @@ impl Connection for NatsConnection {
                 incoming(message)
             }
         });
-        // If the library replaces a consumer that has delivered nothing yet, the new one starts with the oldest message.
+        // If the library replaces a consumer that has delivered nothing yet, the new one starts with the oldest
+        // message.
         let records = records.try_filter(move |record| ready(record.offset >= first));
         // Sequences have no gaps, so each missing one was removed.
         let mut next = first;
@@ -221,7 +220,7 @@ impl Connection for NatsConnection {
             for (confirmation, is_confirmed) in confirmations.into_iter().zip(confirmed) {
                 match confirmation.await {
                     Ok(_) => *is_confirmed = true,
-                    // Each further one would take as long.
+                    // Waiting for each of the other confirmations would take as long again.
                     Err(error) if error.kind() == PublishErrorKind::TimedOut => return Err(self.failure(error)),
                     Err(error) => result = result.and(Err(self.send_failure(topic, error))),
                 }
@@ -271,7 +270,8 @@ impl NatsConnection {
 
     /// Opens the bucket of the offsets. A new one gets as many replicas as the stream.
     async fn bucket(&self, stream: &Stream) -> Result<kv::Store, BrokerError> {
-        // A bucket is a stream with these settings. The library's own way to create one fails with servers of version 2.9.
+        // A bucket is a stream with these settings. The library's own way to create one fails with servers of version
+        // 2.9.
         let config = stream::Config {
             name: format!("KV_{OFFSETS_BUCKET}"),
             subjects: vec![format!("$KV.{OFFSETS_BUCKET}.>")],

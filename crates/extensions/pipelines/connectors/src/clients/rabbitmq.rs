@@ -25,8 +25,7 @@ use self::{
 };
 use super::{routing::PLACEHOLDER, stream_reader::reader};
 use crate::{
-    BrokerError, Connection, ConnectionOptions, ConnectionSettings, ErrorKind, OpenPartition, OutgoingRecord,
-    Partition, Progress, Start,
+    BrokerError, Connection, ConnectionSettings, ErrorKind, OpenPartition, OutgoingRecord, Partition, Progress, Start,
 };
 
 struct RabbitConnection {
@@ -34,16 +33,13 @@ struct RabbitConnection {
     /// AMQP has no id for a cluster or a queue, so the addresses and the virtual host replace it.
     cluster_id: String,
     starts_slowly: bool,
-    /// Whether a queue is a stream. Asking leaves an error in the broker's log, so it is done once.
+    /// Whether a queue is a stream. Asking leaves an error in the message broker's log, so it is done once.
     is_stream: Mutex<HashMap<String, bool>>,
     /// The channel of the last send, unless that has failed or a send is using it.
     publisher: Mutex<Option<Publisher>>,
 }
 
-pub(super) async fn connect(
-    settings: &ConnectionSettings,
-    options: &ConnectionOptions,
-) -> Result<Arc<dyn Connection>, BrokerError> {
+pub(super) async fn connect(settings: &ConnectionSettings) -> Result<Arc<dyn Connection>, BrokerError> {
     let connection = Arc::new(dial::dial(settings).await?);
     let mut servers = settings.servers.clone();
     servers.sort();
@@ -51,7 +47,7 @@ pub(super) async fn connect(
     Ok(Arc::new(RabbitConnection {
         connection,
         cluster_id,
-        starts_slowly: options.starts_slowly,
+        starts_slowly: settings.starts_slowly,
         is_stream: Mutex::default(),
         publisher: Mutex::default(),
     }))
@@ -75,7 +71,8 @@ impl RabbitConnection {
         OffsetLog::open(self.channel().await?, partition, group).await
     }
 
-    /// A group that has not had its first message continues at the time of its first start. So it misses no message during an outage.
+    /// A group that has not had its first message continues at the time of its first start. So it misses no message
+    /// during an outage.
     async fn newest(&self, partition: &Partition, group: &str) -> Result<Start, BrokerError> {
         match self.offset_log(partition, group).await?.last().await? {
             Some(Position::Time(time_us)) => return Ok(Start::Time(time_us)),

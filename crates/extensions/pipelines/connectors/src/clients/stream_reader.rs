@@ -1,8 +1,7 @@
 //! Turns a stream of records into batches.
 
 use async_trait::async_trait;
-use futures_util::stream::BoxStream;
-use futures_util::{FutureExt as _, Stream, StreamExt as _};
+use futures_util::{FutureExt as _, Stream, StreamExt as _, stream::BoxStream};
 use tokio::task::coop::unconstrained;
 
 use crate::{Batch, BrokerError, ErrorKind, Reader, Record};
@@ -10,7 +9,7 @@ use crate::{Batch, BrokerError, ErrorKind, Reader, Record};
 /// A batch ends with the record that reaches this size, so that large records need little memory.
 const BATCH_BYTES_MAX: usize = 1 << 20;
 
-/// The stream holds the request that is on its way. So a read that is dropped loses nothing.
+/// The stream owns the pending request, so cancelling a read loses nothing.
 struct StreamReader(BoxStream<'static, Result<Record, BrokerError>>);
 
 pub(super) fn reader(records: impl Stream<Item = Result<Record, BrokerError>> + Send + 'static) -> Box<dyn Reader> {

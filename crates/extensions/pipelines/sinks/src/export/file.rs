@@ -186,7 +186,8 @@ fn write_values<T: DataType>(
     column.typed::<T>().write_batch(&values, is_optional.then_some(&levels[..]), None).map(drop)
 }
 
-/// The same number that an engine reads from the text, so that `WHERE bid = 1.08253` finds its rows. [`Decimal::to_f64`] rounds twice.
+/// The same number that an engine reads from the text, so that `WHERE bid = 1.08253` finds its rows.
+/// [`Decimal::to_f64`] rounds twice.
 pub(super) fn nearest_double(number: Decimal) -> f64 {
     if number.mantissa() < 1 << f64::MANTISSA_DIGITS {
         // Both numbers are exact, so only the division rounds.

@@ -17,7 +17,8 @@ const PLAIN_TICKS_MAX: usize = 1 << 16;
 
 const HOUR_US: i64 = 3_600_000_000;
 
-/// Shards read the clock before they reach the log, so a tick can follow a slightly later one. It must not start a new file.
+/// Shards read the clock before they reach the log, so a tick can follow a slightly later one. It must not start a new
+/// file.
 const LATE_US_MAX: i64 = 10_000_000;
 
 pub(super) struct Part {

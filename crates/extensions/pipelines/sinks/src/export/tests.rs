@@ -11,16 +11,16 @@ use tickwire_market::{Decimal, Tick, TickRecorder as _};
 use super::*;
 use crate::log::{TickLog, TickLogConfig, fixtures::quote_tick};
 
-fn record(folder: &Path, ticks: Vec<Tick>) {
-    TickLog::open(TickLogConfig::new(folder.join("log")), Arc::default()).unwrap().record(ticks);
+fn record(directory: &Path, ticks: Vec<Tick>) {
+    TickLog::open(TickLogConfig::new(directory.join("log")), Arc::default()).unwrap().record(ticks);
 }
 
-fn open(folder: &Path) -> Result<Export, ExportError> {
-    Export::open(LogFolder::open(&folder.join("log")).unwrap(), &folder.join("out"))
+fn open(directory: &Path) -> Result<Export, ExportError> {
+    Export::open(LogFolder::open(&directory.join("log")).unwrap(), &directory.join("out"))
 }
 
 /// The day, the first position and the rows of each new file.
-fn export(folder: &Path) -> Vec<String> {
+fn export(directory: &Path) -> Vec<String> {
     let show = |path: PathBuf| {
         let reader = SerializedFileReader::new(File::open(&path).unwrap()).unwrap();
         let rows = reader.get_row_iter(None).unwrap().map(Result::unwrap);
@@ -29,35 +29,35 @@ fn export(folder: &Path) -> Vec<String> {
         let first: u64 = path.file_stem().unwrap().to_str().unwrap()[17..].parse().unwrap();
         format!("{} {first}:{rows}", path.parent().unwrap().file_name().unwrap().display())
     };
-    open(folder).unwrap().run(drop, |gap| panic!("{gap}")).unwrap().files.into_iter().map(show).collect()
+    open(directory).unwrap().run(drop, |gap| panic!("{gap}")).unwrap().files.into_iter().map(show).collect()
 }
 
 #[test]
 fn each_hour_gets_a_sorted_file_and_each_tick_is_exported_once() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let next_day = Tick { accepted_us: quote_tick("A", 4).accepted_us + 86_400_000_000, ..quote_tick("A", 4) };
-    record(folder.path(), vec![quote_tick("B", 1), quote_tick("A", 2), quote_tick("B", 3), next_day]);
-    assert_eq!(export(folder.path()), ["2026-12-22 0: A2 B1 B3", "2026-12-23 3: A4"]);
-    assert_eq!(export(folder.path()), [""; 0]);
-    record(folder.path(), vec![quote_tick("C", 5)]);
-    assert_eq!(export(folder.path()), ["2026-12-22 4: C5"]);
+    record(directory.path(), vec![quote_tick("B", 1), quote_tick("A", 2), quote_tick("B", 3), next_day]);
+    assert_eq!(export(directory.path()), ["2026-12-22 0: A2 B1 B3", "2026-12-23 3: A4"]);
+    assert_eq!(export(directory.path()), [""; 0]);
+    record(directory.path(), vec![quote_tick("C", 5)]);
+    assert_eq!(export(directory.path()), ["2026-12-22 4: C5"]);
 }
 
 #[test]
-fn second_export_of_a_log_to_a_folder_is_refused() {
-    let folder = tempfile::tempdir().unwrap();
-    record(folder.path(), Vec::new());
-    let _first = open(folder.path()).unwrap();
-    assert!(matches!(open(folder.path()), Err(ExportError::Running(_))));
+fn second_export_of_a_log_to_a_directory_is_refused() {
+    let directory = tempfile::tempdir().unwrap();
+    record(directory.path(), Vec::new());
+    let _first = open(directory.path()).unwrap();
+    assert!(matches!(open(directory.path()), Err(ExportError::Running(_))));
 }
 
 #[test]
 fn log_that_is_shorter_than_its_export_is_refused() {
-    let folder = tempfile::tempdir().unwrap();
-    record(folder.path(), vec![quote_tick("A", 1)]);
-    let position_file = open(folder.path()).unwrap().position_file;
+    let directory = tempfile::tempdir().unwrap();
+    record(directory.path(), vec![quote_tick("A", 1)]);
+    let position_file = open(directory.path()).unwrap().position_file;
     fs::write(position_file, "2\n").unwrap();
-    assert!(matches!(open(folder.path()), Err(ExportError::LogIsShorter(_))));
+    assert!(matches!(open(directory.path()), Err(ExportError::LogIsShorter(_))));
 }
 
 proptest::proptest! {

@@ -1,7 +1,7 @@
 //! Ticks as the bytes of a block: columns of differences, compressed with zstd. Pure.
 //!
-//! A block needs no other block, so damage costs only its own ticks. A *series* is the quotes or the trades of one symbol. Series and publishers are
-//! numbered in the order of their first tick, which has their name.
+//! A block needs no other block, so damage costs only its own ticks. A *series* is the quotes or the trades of one
+//! symbol. Series and publishers are numbered in the order of their first tick, which has their name.
 
 use std::fmt;
 
@@ -21,7 +21,7 @@ pub const TICKS_MAX: usize = 8192;
 /// No tick takes more than 1 KiB, even with the longest names and numbers.
 const PLAIN_BYTES_MAX: usize = TICKS_MAX << 10;
 
-/// The fastest level that still codes the entropy of bytes.
+/// The fastest level that still uses entropy coding.
 const ZSTD_LEVEL: i32 = 1;
 
 const IS_TRADE: u8 = 1;
@@ -48,7 +48,7 @@ struct Series {
 }
 
 impl Series {
-    /// An ask is near its bid, and another price is near its predecessor. Sizes jump, but often repeat.
+    /// An ask is close to its bid, and other prices are close to their previous value. Sizes jump, but often repeat.
     fn predict(&self, number: Number) -> Prediction {
         let previous = self.numbers[number as usize];
         let base = match number {
@@ -101,15 +101,6 @@ impl BlockEncoder {
     /// # Panics
     /// If there are more than [`TICKS_MAX`].
     pub fn encode(&mut self, ticks: &[Tick]) -> Block {
-        self.encode_with_auctions(ticks, std::iter::empty())
-    }
-
-    /// The same with the indexes of the ticks from auctions.
-    pub(crate) fn encode_with_auctions(
-        &mut self,
-        ticks: &[Tick],
-        auctions: impl Iterator<Item = (usize, Auction)>,
-    ) -> Block {
         assert!(ticks.len() <= TICKS_MAX, "too many ticks for a block");
         let mut encoding = Encoding {
             columns: &mut self.columns,
@@ -118,10 +109,13 @@ impl BlockEncoder {
             publishers: HashMap::new(),
         };
         ticks.iter().for_each(|tick| encoding.tick(tick));
-        for (index, auction) in auctions {
-            encoding.columns.length(Column::Auctions, index);
-            encoding.columns.byte(Column::Auctions, code(AUCTIONS, Some(auction)));
+        for (index, tick) in ticks.iter().enumerate() {
+            if let TickKind::Trade(TradeTick { auction: auction @ Some(_), .. }) = tick.kind {
+                encoding.columns.length(Column::Auctions, index);
+                encoding.columns.byte(Column::Auctions, code(AUCTIONS, auction));
+            }
         }
+
         self.plain.clear();
         encoding.columns.finish(&mut self.plain);
         let payload = self.zstd.set_compression_level(ZSTD_LEVEL).and_then(|()| self.zstd.compress(&self.plain));
@@ -215,7 +209,7 @@ fn write_kind(columns: &mut ColumnsWriter, series: &mut Series, kind: TickKind) 
             }
             last
         }
-        TickKind::Trade(TradeTick { price, size, side, effect, action }) => {
+        TickKind::Trade(TradeTick { price, size, side, effect, action, .. }) => {
             columns.byte(Column::Terms, code(SIDES, side) | code(EFFECTS, effect) << 2 | code(ACTIONS, action) << 4);
             Some(LastTrade { price, size })
         }
@@ -233,11 +227,6 @@ fn code<T: PartialEq>(values: [T; 3], value: T) -> u8 {
 /// The ticks of a block. `None` if its bytes are invalid.
 #[must_use]
 pub fn decode(block: &Block) -> Option<Vec<Tick>> {
-    decode_with_auctions(block, |_, _| {})
-}
-
-/// The same. `note` gets the index of each tick from an auction.
-pub(crate) fn decode_with_auctions(block: &Block, mut note: impl FnMut(usize, Auction)) -> Option<Vec<Tick>> {
     let count = usize::try_from(block.records).ok().filter(|count| *count <= TICKS_MAX)?;
     let plain_bytes = zstd::zstd_safe::get_frame_content_size(&block.payload).ok()??;
     let plain_bytes = usize::try_from(plain_bytes).ok().filter(|bytes| *bytes <= PLAIN_BYTES_MAX)?;
@@ -253,8 +242,9 @@ pub(crate) fn decode_with_auctions(block: &Block, mut note: impl FnMut(usize, Au
         ticks.push(decoding.tick()?);
     }
     while let Some(index) = decoding.columns.length(Column::Auctions) {
-        if let Some(&Some(auction)) = AUCTIONS.get(usize::from(decoding.columns.byte(Column::Auctions)?)) {
-            note(index, auction);
+        let auction = AUCTIONS.get(usize::from(decoding.columns.byte(Column::Auctions)?));
+        if let Some(Tick { kind: TickKind::Trade(trade), .. }) = ticks.get_mut(index) {
+            trade.auction = auction.copied().flatten();
         }
     }
     Some(ticks)
@@ -318,7 +308,7 @@ fn read_kind(columns: &mut ColumnsReader<'_>, series: &mut Series, flags: u8) ->
         let side = *SIDES.get(terms & 3)?;
         let effect = *EFFECTS.get(terms >> 2 & 3)?;
         let action = *ACTIONS.get(terms >> 4)?;
-        return Some(TickKind::Trade(TradeTick { price, size, side, effect, action }));
+        return Some(TickKind::Trade(TradeTick { price, size, side, effect, action, auction: None }));
     }
     let sides = if flags & HAS_SIDES == 0 { None } else { Some(read_sides(columns, series)?) };
     let last = if flags & HAS_LAST == 0 { None } else { Some(read_last(columns, series)?) };
@@ -362,7 +352,7 @@ mod tests {
         let quote = (option::of(sides), option::of(last())).prop_map(|(sides, last)| TickKind::Quote { sides, last });
         let trade = (last(), select(&SIDES[..]), select(&EFFECTS[..]), select(&ACTIONS[..])).prop_map(
             |(LastTrade { price, size }, side, effect, action)| {
-                TickKind::Trade(TradeTick { price, size, side, effect, action })
+                TickKind::Trade(TradeTick { price, size, side, effect, action, auction: None })
             },
         );
         prop_oneof![quote, trade]
@@ -411,9 +401,17 @@ mod tests {
 
     #[test]
     fn column_of_a_later_format_is_ignored() {
-        let ticks = [quote_tick("A", 1), quote_tick("A", 2)];
+        let trade = TradeTick {
+            price: Decimal::ZERO,
+            size: None,
+            side: None,
+            effect: TradeEffect::All,
+            action: TradeAction::New,
+            auction: Some(Auction::Close),
+        };
+        let ticks = [quote_tick("A", 1), Tick { kind: TickKind::Trade(trade), ..quote_tick("A", 2) }];
         let mut encoder = BlockEncoder::default();
-        encoder.encode_with_auctions(&ticks, [(1, Auction::Close)].into_iter());
+        encoder.encode(&ticks);
         let mut plain = encoder.plain;
         plain[0] += 1;
         plain.insert(plain[0].into(), 3);

@@ -49,7 +49,8 @@ impl Number {
 
 const TAG_ABSENT: u8 = 0;
 const TAG_UNCHANGED: u8 = 1;
-/// The number of zeros at the end of the difference is added to it. Venues pad their numbers to eight places.
+/// The number of trailing zeros of the difference is added to this tag, because exchanges often pad their numbers to
+/// eight places.
 const TAG_DIFFERENCE: u8 = 2;
 /// Says that the previous number had another scale.
 const TAG_NEW_SCALE: u8 = 0x40;
@@ -68,7 +69,7 @@ impl Prediction {
         self.previous.or(self.base).map_or(0, Decimal::scale)
     }
 
-    /// The digits of the base with another number of places. They are less than 10^36.
+    /// The mantissa of the base at another scale. It is less than 10^36.
     fn base_at(self, scale: u8) -> i128 {
         let Some(base) = self.base else { return 0 };
         let mantissa = base.signed_mantissa();

@@ -7,7 +7,7 @@ use tickwire_store::SizeLimit;
 /// `[tick_log]`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TickLogConfig {
-    /// The folder. Each node needs its own.
+    /// The directory. Each node needs its own.
     pub path: PathBuf,
     /// How long ticks are kept.
     pub keep: Duration,
@@ -18,7 +18,7 @@ pub struct TickLogConfig {
 }
 
 impl TickLogConfig {
-    /// The default settings for a folder.
+    /// The default settings for a directory.
     #[must_use]
     pub fn new(path: impl Into<PathBuf>) -> Self {
         Self {

@@ -9,7 +9,7 @@ use std::{
 };
 
 use parking_lot::{Condvar, Mutex};
-use tickwire_market::{Auction, Tick};
+use tickwire_market::Tick;
 use tickwire_pubsub::Pressure;
 
 use super::{Position, WhenFull};
@@ -33,9 +33,7 @@ pub(super) struct TickQueue {
 #[derive(Debug, Default)]
 struct Waiting {
     ticks: Vec<Tick>,
-    /// The indexes of those that are from auctions.
-    auctions: Vec<(usize, Auction)>,
-    /// The number of ticks after them that found the queue full.
+    /// The number of later ticks that were dropped because the queue was full.
     overflow: u64,
     is_due: bool,
     is_closed: bool,
@@ -46,7 +44,6 @@ struct Waiting {
 /// The state of the queue when its ticks were taken.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Taken {
-    pub(super) auctions: Vec<(usize, Auction)>,
     /// The number of dropped ticks after them.
     pub(super) overflow: u64,
     pub(super) is_closed: bool,
@@ -68,7 +65,7 @@ impl TickQueue {
     }
 
     /// With [`WhenFull::Wait`], a full queue still takes the batches that the market has already admitted.
-    pub(super) fn push(&self, mut ticks: Vec<Tick>, auctions: &[(usize, Auction)]) {
+    pub(super) fn push(&self, mut ticks: Vec<Tick>) {
         let mut waiting = self.waiting.lock();
         self.next_position.store(self.next_position() + ticks.len() as u64, Ordering::Release);
         if waiting.is_closed {
@@ -79,8 +76,6 @@ impl TickQueue {
             waiting.overflow += ticks.len() as u64;
             return;
         }
-        let before = waiting.ticks.len();
-        waiting.auctions.extend(auctions.iter().map(|&(index, auction)| (before + index, auction)));
         waiting.ticks.append(&mut ticks);
         if waiting.ticks.len() >= TICKS_DUE {
             self.update_pressure(&mut waiting);
@@ -106,11 +101,7 @@ impl TickQueue {
         waiting.is_due = false;
         std::mem::swap(&mut waiting.ticks, ticks);
         self.update_pressure(&mut waiting);
-        Taken {
-            auctions: std::mem::take(&mut waiting.auctions),
-            overflow: std::mem::take(&mut waiting.overflow),
-            is_closed: waiting.is_closed,
-        }
+        Taken { overflow: std::mem::take(&mut waiting.overflow), is_closed: waiting.is_closed }
     }
 
     /// Waits before another attempt to write. Returns `false` if the log is closed.
@@ -153,17 +144,14 @@ mod tests {
         for (when_full, kept, overflow) in [(WhenFull::Drop, TICKS_MAX, 2), (WhenFull::Wait, TICKS_MAX + 2, 0)] {
             let pubsub = PubSub::new(Arc::new(LoneNode::new(NodeId::new("lone", 1))));
             let queue = TickQueue::new(5, when_full, pubsub.pressure());
-            queue.push(vec![quote_tick("A", 1); TICKS_MAX - 1], &[]);
+            queue.push(vec![quote_tick("A", 1); TICKS_MAX - 1]);
             assert!(pubsub.admit().is_ok());
-            queue.push(vec![quote_tick("A", 2)], &[]);
+            queue.push(vec![quote_tick("A", 2)]);
             assert_eq!(pubsub.admit().is_err(), when_full == WhenFull::Wait);
-            queue.push(vec![quote_tick("A", 3); 2], &[]);
+            queue.push(vec![quote_tick("A", 3); 2]);
             assert_eq!(queue.next_position(), 5 + TICKS_MAX as u64 + 2);
             let mut ticks = Vec::new();
-            assert_eq!(
-                queue.take(&mut ticks, Instant::now()),
-                Taken { auctions: Vec::new(), overflow, is_closed: false }
-            );
+            assert_eq!(queue.take(&mut ticks, Instant::now()), Taken { overflow, is_closed: false });
             assert_eq!(ticks.len(), kept);
             assert!(pubsub.admit().is_ok());
         }

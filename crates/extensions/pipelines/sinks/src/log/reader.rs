@@ -1,12 +1,8 @@
 //! Reads the ticks of a log in order.
 
-use std::{
-    collections::{BTreeMap, VecDeque},
-    fmt,
-    path::Path,
-};
+use std::{collections::VecDeque, fmt, path::Path};
 
-use tickwire_market::{Auction, Tick};
+use tickwire_market::Tick;
 use tickwire_store::segments::{BlockRead, BlockReader};
 use tokio::sync::watch;
 
@@ -61,19 +57,18 @@ pub struct LogReader {
     position: Position,
     /// The rest of the last block, from `position` on.
     decoded: VecDeque<Tick>,
-    /// The ticks of that block that are from auctions.
-    auctions: BTreeMap<Position, Auction>,
     reads_all: bool,
 }
 
 impl LogReader {
-    pub(super) fn new(folder: &Path, status: watch::Receiver<LogStatus>, position: Position) -> Self {
-        let blocks = BlockReader::new(folder, status.borrow().id.0);
-        Self { blocks, status, position, decoded: VecDeque::new(), auctions: BTreeMap::new(), reads_all: false }
+    pub(super) fn new(directory: &Path, status: watch::Receiver<LogStatus>, position: Position) -> Self {
+        let blocks = BlockReader::new(directory, status.borrow().id.0);
+        Self { blocks, status, position, decoded: VecDeque::new(), reads_all: false }
     }
 
     /// Also returns the [ticks without prices](Tick::is_without_prices). Other readers skip their positions.
-    pub(crate) fn with_all_ticks(self) -> Self {
+    #[must_use]
+    pub fn with_all_ticks(self) -> Self {
         Self { reads_all: true, ..self }
     }
 
@@ -124,11 +119,6 @@ impl LogReader {
         Ok(LogRead::Ticks { first: start, ticks })
     }
 
-    /// The auction of a tick that the last call of [`read`](Self::read) has returned.
-    pub(crate) fn auction_at(&self, position: Position) -> Option<Auction> {
-        self.auctions.get(&position).copied()
-    }
-
     /// Fills `decoded`, or returns the gap at the current position.
     fn decode_next(&mut self, until: Position) -> Result<Option<Gap>, LogError> {
         let start = self.position;
@@ -136,9 +126,7 @@ impl LogReader {
             BlockRead::Gap { end, cause } => return Ok(Some(Gap { start, end, cause })),
             BlockRead::Block { first, block } => (first, block),
         };
-        self.auctions.clear();
-        let note = |index, auction| _ = self.auctions.insert(first.saturating_add(index as u64), auction);
-        let Some(mut ticks) = block::decode_with_auctions(&block, note) else {
+        let Some(mut ticks) = block::decode(&block) else {
             let end = until.min(first.saturating_add(block.records.into()));
             return Ok(Some(Gap { start, end, cause: GapCause::Damaged }));
         };

@@ -1,6 +1,7 @@
 //! The file `runs`: a random id for the ticks of each start of the node.
 //!
-//! A log that is restored from a copy gives positions to new ticks that others have had. With the id of their run, readers can tell them apart.
+//! A log that is restored from a backup uses positions again that other ticks have had. The id of their run tells such
+//! ticks apart.
 
 use std::{
     collections::BTreeMap,
@@ -43,13 +44,13 @@ impl Runs {
     }
 
     /// Begins a run at the end of a log with these positions, and forgets the runs without ticks.
-    pub(super) fn begin(folder: &Path, positions: Range<Position>) -> Result<Self, LogError> {
-        let path = folder.join(RUNS_FILE);
+    pub(super) fn begin(directory: &Path, positions: Range<Position>) -> Result<Self, LogError> {
+        let path = directory.join(RUNS_FILE);
         let mut runs = Self::load(&path)?.unwrap_or_default();
         let oldest = runs.0.range(..=positions.start).next_back().map_or(0, |(first, _)| *first);
         runs.0.retain(|first, _| (oldest..positions.end).contains(first));
         runs.0.insert(positions.end, LogId(fastrand::u64(..)));
-        // A node must start on a full disk, because its sinks make room.
+        // A node must be able to start on a full disk, because only its running sinks can make room.
         if let Err(error) = runs.save(&path) {
             tracing::warn!(%error, "cannot note this start in the tick log; after a crash, sinks can repeat a batch under a new token");
         }

@@ -1,4 +1,4 @@
-//! The log with its thread and a real folder, also behind a market.
+//! The log with its thread and a real directory, also behind a market.
 
 use std::fs;
 
@@ -8,8 +8,8 @@ use tickwire_pubsub::{LoneNode, NodeId, PubSub};
 
 use super::{fixtures::quote_tick, *};
 
-fn open(folder: &Path) -> TickLog {
-    TickLog::open(TickLogConfig::new(folder), Arc::default()).unwrap()
+fn open(directory: &Path) -> TickLog {
+    TickLog::open(TickLogConfig::new(directory), Arc::default()).unwrap()
 }
 
 fn quotes(seqs: std::ops::Range<u64>) -> Vec<Tick> {
@@ -27,18 +27,25 @@ fn read_all(mut reader: LogReader) -> (Vec<Tick>, Vec<Gap>) {
     }
 }
 
-fn logged_market(folder: &Path, when_full: WhenFull) -> (Market, TickLog) {
+fn logged_market(directory: &Path, when_full: WhenFull) -> (Market, TickLog) {
     let node = Arc::new(LoneNode::new(NodeId::new("lone", 1)));
     let pubsub = PubSub::new(node.clone());
-    let log = TickLog::open(TickLogConfig { when_full, ..TickLogConfig::new(folder) }, pubsub.pressure()).unwrap();
-    let seams = MarketSeams { members: node.clone(), peers: node, pubsub, clock: Clock::system(), taps: Vec::new() };
-    (Market::with_recorder(MarketConfig::default(), seams, Some(Arc::new(log.clone()))), log)
+    let log = TickLog::open(TickLogConfig { when_full, ..TickLogConfig::new(directory) }, pubsub.pressure()).unwrap();
+    let seams = MarketSeams {
+        members: node.clone(),
+        peers: node,
+        pubsub,
+        clock: Clock::system(),
+        taps: Vec::new(),
+        recorder: Some(Arc::new(log.clone())),
+    };
+    (Market::new(MarketConfig::default(), seams), log)
 }
 
 #[tokio::test]
 async fn reader_keeps_its_limits_and_follows_the_log() {
-    let folder = tempfile::tempdir().unwrap();
-    let log = open(folder.path());
+    let directory = tempfile::tempdir().unwrap();
+    let log = open(directory.path());
     log.record(quotes(0..10));
     log.flush().await;
     let mut reader = log.reader(2);
@@ -51,26 +58,26 @@ async fn reader_keeps_its_limits_and_follows_the_log() {
 }
 
 #[test]
-fn close_syncs_the_rest_and_frees_the_folder() {
-    let folder = tempfile::tempdir().unwrap();
-    let first = open(folder.path());
+fn close_syncs_the_rest_and_frees_the_directory() {
+    let directory = tempfile::tempdir().unwrap();
+    let first = open(directory.path());
     first.record(quotes(0..3));
     first.close();
     first.record(quotes(3..4));
     assert!(first.wait_synced(first.recorded()).now_or_never().is_none());
-    let second = open(folder.path());
+    let second = open(directory.path());
     assert_eq!((second.id(), second.end(), second.recorded()), (first.id(), 3, 3));
     second.record(quotes(3..5));
     drop(second);
-    let closed = LogFolder::open(folder.path()).unwrap();
+    let closed = LogFolder::open(directory.path()).unwrap();
     assert_eq!(read_all(closed.reader(0)), (quotes(0..5), Vec::new()));
-    assert_eq!(LogFolder::open(&folder.path().join("00000000000000000000.ticks")).unwrap().positions(), 0..3);
+    assert_eq!(LogFolder::open(&directory.path().join("00000000000000000000.ticks")).unwrap().positions(), 0..3);
 }
 
 #[tokio::test]
 async fn market_records_what_each_quote_and_trade_has_changed() {
-    let folder = tempfile::tempdir().unwrap();
-    let (market, log) = logged_market(folder.path(), WhenFull::Drop);
+    let directory = tempfile::tempdir().unwrap();
+    let (market, log) = logged_market(directory.path(), WhenFull::Drop);
     let body = r#"[{"symbol":"A","bid":"1.10","ask":"1.2","ts":1700000000000005,"id":"q"},
         {"symbol":"A","bid":"9","id":"q"},
         {"symbol":"A","bid":"9","ts":1700000000000001},
@@ -107,18 +114,18 @@ async fn market_records_what_each_quote_and_trade_has_changed() {
 async fn failing_disk_gives_a_gap_or_refuses_quotes() {
     for when_full in [WhenFull::Drop, WhenFull::Wait] {
         let parent = tempfile::tempdir().unwrap();
-        let folder = parent.path().join("log");
-        let (market, log) = logged_market(&folder, when_full);
+        let directory = parent.path().join("log");
+        let (market, log) = logged_market(&directory, when_full);
         let publish = || market.ingest(decode_json(br#"{"symbol":"A","bid":"1"}"#, 1).unwrap());
-        // No segment can be created while the folder is elsewhere.
-        fs::rename(&folder, parent.path().join("away")).unwrap();
+        // No segment can be created while the directory is elsewhere.
+        fs::rename(&directory, parent.path().join("away")).unwrap();
         publish().await;
         wait_for(log.0.status.clone(), |status| status.error.is_some()).await;
         if when_full == WhenFull::Wait {
             assert!(publish().await.is_busy());
             assert_eq!((log.recorded(), log.synced()), (1, 0));
         }
-        fs::rename(parent.path().join("away"), &folder).unwrap();
+        fs::rename(parent.path().join("away"), &directory).unwrap();
         log.flush().await;
         assert_eq!(publish().await.accepted, 1);
         log.flush().await;
@@ -136,8 +143,8 @@ async fn failing_disk_gives_a_gap_or_refuses_quotes() {
 
 #[tokio::test]
 async fn halts_keep_their_order_and_reach_only_readers_that_ask() {
-    let folder = tempfile::tempdir().unwrap();
-    let (market, log) = logged_market(folder.path(), WhenFull::Drop);
+    let directory = tempfile::tempdir().unwrap();
+    let (market, log) = logged_market(directory.path(), WhenFull::Drop);
     let body = br#"[
         {"symbol":"A","status":"halted","reason":"T1: news","publisher":"p","pseq":1},
         {"symbol":"A","bid":1,"status":"trading"},

@@ -1,4 +1,4 @@
-//! How far each sink has come. The retention keeps the records that a sink has not sent.
+//! The position of each sink in a log. Retention keeps the records that a sink has not sent.
 
 use std::{collections::BTreeMap, io, path::Path};
 
@@ -12,9 +12,9 @@ pub(crate) struct Unsent(Mutex<BTreeMap<String, Position>>);
 
 impl Unsent {
     /// The log opens before the sinks start. Until then, each cursor keeps the whole log.
-    pub(crate) fn of_cursors(folder: &Path) -> io::Result<Self> {
+    pub(crate) fn of_cursors(directory: &Path) -> io::Result<Self> {
         let mut sinks = BTreeMap::new();
-        for entry in std::fs::read_dir(folder)? {
+        for entry in std::fs::read_dir(directory)? {
             let path = entry?.path();
             if path.extension().is_some_and(|extension| extension == "cursor") {
                 sinks.extend(path.file_stem().map(|name| (name.to_string_lossy().into_owned(), 0)));

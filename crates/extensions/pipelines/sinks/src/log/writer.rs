@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
-use tickwire_market::{Auction, Tick};
+use tickwire_market::Tick;
 use tickwire_store::segments::{Block, LogError, Removal, Repairs, SegmentWriter};
 use tickwire_timing::Throttle;
 use tokio::sync::watch;
@@ -20,7 +20,8 @@ use super::{
     unsent::Unsent,
 };
 
-/// The time between two syncs. A crash loses at most the ticks of this time and of one sync. Shorter turns give smaller blocks, which compress worse.
+/// The time between two syncs. A crash loses at most the ticks of this time and of one sync. Shorter turns give smaller
+/// blocks, which compress worse.
 const TURN: Duration = Duration::from_millis(100);
 
 const RETENTION_INTERVAL: Duration = Duration::from_secs(1);
@@ -88,12 +89,12 @@ impl Writer {
         let mut deadline = Instant::now() + TURN;
         loop {
             self.remove_old_if_due();
-            let Taken { auctions, overflow, is_closed } = self.queue.take(&mut ticks, deadline);
+            let Taken { overflow, is_closed } = self.queue.take(&mut ticks, deadline);
             deadline = Instant::now() + TURN;
             if self.role == LogRole::Main {
                 metrics::queued(ticks.len());
             }
-            if !ticks.is_empty() && !self.write(&ticks, &auctions) {
+            if !ticks.is_empty() && !self.write(&ticks) {
                 let lost = self.queue.next_position() - self.segments.next_position();
                 return tracing::error!(
                     lost,
@@ -117,16 +118,12 @@ impl Writer {
     }
 
     /// Writes or drops ticks. Returns `false` if the log was closed while it waited for the disk.
-    fn write(&mut self, ticks: &[Tick], auctions: &[(usize, Auction)]) -> bool {
+    fn write(&mut self, ticks: &[Tick]) -> bool {
         if ticks.iter().any(Tick::has_sign) {
             self.segments.require_signs();
         }
 
-        let encode = |(block, ticks)| {
-            let in_block = auctions.iter().filter(|(index, _)| index / TICKS_MAX == block);
-            self.encoder.encode_with_auctions(ticks, in_block.map(|&(index, auction)| (index % TICKS_MAX, auction)))
-        };
-        let blocks: Vec<_> = ticks.chunks(TICKS_MAX).enumerate().map(encode).collect();
+        let blocks: Vec<_> = ticks.chunks(TICKS_MAX).map(|ticks| self.encoder.encode(ticks)).collect();
         while !self.append(&blocks, ticks.len() as u64) {
             if self.when_full == WhenFull::Drop {
                 self.drop_ticks(Loss::Disk, ticks.len() as u64);
@@ -203,7 +200,7 @@ impl Writer {
         let slowest = self.unsent.slowest().filter(|(_, next)| *next < self.segments.end());
         let keeps_excess = self.when_full == WhenFull::Wait;
         let removal = Removal { needed: slowest.as_ref().map(|(_, next)| *next), keeps_excess, is_disk_full };
-        let retained = match removal.apply(&mut self.segments, SystemTime::now()) {
+        let retained = match self.segments.remove_old(removal, SystemTime::now()) {
             Ok(retained) => retained,
             Err(error) => {
                 if self.retention_logged.pass(Instant::now()).is_some() {
@@ -215,7 +212,7 @@ impl Writer {
         if self.role == LogRole::Main {
             metrics::retained(&retained);
         }
-        // Nobody waits for these two.
+        // No task waits for these two fields, so none is woken.
         self.status.send_if_modified(|status| {
             status.first = retained.first;
             status.bytes = retained.bytes;
@@ -240,14 +237,14 @@ fn is_disk_full(error: &LogError) -> bool {
     matches!(error, LogError::Io { cause, .. } if matches!(cause.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded))
 }
 
-pub(super) fn report_repairs(folder: &Path, Repairs { cut_bytes, lost_records }: Repairs) {
+pub(super) fn report_repairs(directory: &Path, Repairs { cut_bytes, lost_records }: Repairs) {
     metrics::cut(cut_bytes);
     metrics::lost(Loss::Damaged, lost_records);
-    let folder = folder.display();
+    let directory = directory.display();
     if cut_bytes > 0 {
-        tracing::warn!(%folder, cut_bytes, "the tick log ended with an incomplete block, which was cut off");
+        tracing::warn!(folder = %directory,  cut_bytes, "the tick log ended with an incomplete block, which was cut off");
     }
     if lost_records > 0 {
-        tracing::error!(%folder, lost = lost_records, "synced ticks are missing at the end of the tick log");
+        tracing::error!(folder = %directory,  lost = lost_records, "synced ticks are missing at the end of the tick log");
     }
 }

@@ -31,24 +31,24 @@ pub(super) enum LastAlive {
 }
 
 impl LastAlive {
-    pub(super) fn read(folder: &Path) -> Self {
-        let written = fs::read_to_string(folder.join(NAME)).ok().and_then(|text| text.trim().parse().ok());
+    pub(super) fn read(directory: &Path) -> Self {
+        let written = fs::read_to_string(directory.join(NAME)).ok().and_then(|text| text.trim().parse().ok());
         if let Some(written_us) = written {
             return Self::Written(written_us);
         }
 
-        let Some(checkpoint_us) = modified_us(&folder.join(CHECKPOINT_NAME)) else { return Self::Unknown };
-        let files = fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
+        let Some(checkpoint_us) = modified_us(&directory.join(CHECKPOINT_NAME)) else { return Self::Unknown };
+        let files = fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path());
         let segments = files.filter(|path| path.extension().is_some_and(|extension| extension == "ticks"));
         let oldest_us = segments.filter_map(|path| modified_us(&path)).fold(checkpoint_us, i64::min);
         Self::FileTimes { checkpoint_us, oldest_us }
     }
 
-    /// The time for a log whose newest record has this one.
+    /// The time at which the node was last alive, given the time of its newest record.
     pub(super) fn after(self, newest_us: i64) -> i64 {
         match self {
             Self::Written(written_us) => written_us.max(newest_us),
-            // In a copy that has lost the times of its files, they are all far younger than the records.
+            // If all files are far more recent than the records, they were copied, and their times mean nothing.
             Self::FileTimes { checkpoint_us, oldest_us } if oldest_us <= newest_us + WRITE_DELAY_MAX_US => {
                 checkpoint_us.max(newest_us)
             }
@@ -58,8 +58,8 @@ impl LastAlive {
 }
 
 /// Overwrites the time in place and with a fixed width, so that neither a crash nor a full disk leaves an empty file.
-pub(super) fn write(folder: &Path, now_us: i64) -> Result<(), LogError> {
-    let path = folder.join(NAME);
+pub(super) fn write(directory: &Path, now_us: i64) -> Result<(), LogError> {
+    let path = directory.join(NAME);
     let file = File::options().write(true).create(true).truncate(false).open(&path);
     file.and_then(|mut file| file.write_all(format!("{now_us:020}\n").as_bytes())).map_err(LogError::at(&path))
 }

@@ -1,18 +1,41 @@
-//! Bars that have left the memory before a sink could send them: during an outage, or because a feed reads hours of quotes in a second.
+//! Bars that have left the memory before a sink could send them: during an outage, or because a feed reads hours of
+//! quotes in a second.
 
-use std::ops::Range;
+use std::{fmt::Debug, ops::Range, sync::Arc};
 
-use tickwire_market::bars::{AnyBar, BarPrice, BarsQuery, Interval};
+use tickwire_market::{
+    Symbol,
+    bars::{AnyBar, BarPrice, BarsQuery, Interval},
+};
 
 use super::{rows::BarRow, sampled::Sample};
-use crate::{BarOrigin, StoredBars};
 
 /// The most bars of one read. Their rows take about 1 MiB.
 const PAGE_BARS: usize = 4_000;
 
-/// The starting point of a sink of bars.
+/// The bars in the stores of the cluster.
+pub trait StoredBars: Debug + Send + Sync {
+    /// The newest bars of a query, oldest first. `None` if a store does not answer. This blocks.
+    fn read(&self, symbol: &Symbol, price: BarPrice, query: BarsQuery) -> Option<Vec<AnyBar>>;
+    /// Until when a sink has sent all bars. A new sink begins with `default_us`. `None` if the store does not answer.
+    /// This blocks.
+    fn sent_until(&self, sink: &str, default_us: i64) -> Option<i64>;
+    /// Saves a later time. If that fails, a restart repeats more bars. This blocks.
+    fn set_sent_until(&self, sink: &str, time_us: i64);
+}
+
+/// The store and the kind of the node, for its sinks of bars.
 #[derive(Debug, Clone, Default)]
-pub(super) struct BarPast {
+pub struct BarOrigin {
+    /// `None` without a store.
+    pub store: Option<Arc<dyn StoredBars>>,
+    /// Whether no symbol can come from another node.
+    pub is_single_node: bool,
+}
+
+/// What a sink of bars needs to find the bars from before its start.
+#[derive(Debug, Clone, Default)]
+pub(super) struct BarHistory {
     pub(super) sink: String,
     pub(super) origin: BarOrigin,
     pub(super) node_started_us: i64,
@@ -21,26 +44,28 @@ pub(super) struct BarPast {
     pub(super) rewound_to: Option<i64>,
 }
 
-/// Until when the receiver has all bars. The store keeps this time, so that an outage can outlast a restart or the move of a symbol.
+/// Until when the receiver has all bars. The store keeps this time, so that an outage can outlast a restart or the move
+/// of a symbol.
 #[derive(Debug, Default)]
 pub(super) struct SentUntil {
     /// `None` until the store has answered.
     pub(super) time_us: Option<i64>,
-    /// The start of a complete round. It counts a minute later, because a node gets its symbols and their bars after its first rounds.
+    /// The start of a complete round. It is saved only a minute later, because a node gets its symbols and their bars
+    /// after its first rounds.
     next_us: Option<i64>,
 }
 
 impl SentUntil {
-    pub(super) fn load(&mut self, past: &BarPast) {
+    pub(super) fn load(&mut self, history: &BarHistory) {
         self.time_us =
-            self.time_us.or_else(|| past.origin.store.as_ref()?.sent_until(&past.sink, past.sink_started_us));
+            self.time_us.or_else(|| history.origin.store.as_ref()?.sent_until(&history.sink, history.sink_started_us));
     }
 
-    pub(super) fn note_complete_round(&mut self, past: &BarPast, began_us: i64) {
-        let Some(store) = past.origin.store.as_ref().filter(|_| self.time_us.is_some()) else { return };
+    pub(super) fn note_complete_round(&mut self, history: &BarHistory, began_us: i64) {
+        let Some(store) = history.origin.store.as_ref().filter(|_| self.time_us.is_some()) else { return };
         let next_us = *self.next_us.get_or_insert(began_us);
         if began_us - next_us >= Interval::Minute.micros() {
-            store.set_sent_until(&past.sink, next_us);
+            store.set_sent_until(&history.sink, next_us);
             *self = Self { time_us: Some(next_us), next_us: Some(began_us) };
         }
     }
@@ -50,7 +75,7 @@ impl SentUntil {
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct Backlog {
     time: Range<i64>,
-    /// Before `time`, it continues until its bars have this many quotes.
+    /// The backlog also includes bars before `time`, until these add up to this many quotes.
     quotes: u64,
 }
 
@@ -59,12 +84,14 @@ impl Backlog {
         Self { time, quotes: 0 }
     }
 
-    /// The bars that were built since a time, and are older than those in the memory. `is_new`: all quotes of the epoch came since then.
+    /// The bars that were built since a time, and have already left the memory. `is_new` says that all quotes of the
+    /// symbol's epoch came since then.
     pub(super) fn since(sample: &Sample<'_>, since_us: i64, is_new: bool, memory: &[AnyBar]) -> Option<Self> {
         if let Some(oldest) = memory.first().filter(|bar| bar.totals.is_some()) {
             return Self::of_trades(sample, since_us, oldest);
         }
-        // Bars of quotes do not know when they were built. But an epoch knows its start, and counts its updates.
+        // Bars of quotes do not record when they were built. But the epoch has a start time, and its sequence number
+        // counts the quotes since then.
         let latest = sample
             .market
             .latest(sample.symbol)
@@ -74,7 +101,8 @@ impl Backlog {
         (backlog.quotes > 0).then_some(backlog)
     }
 
-    /// Bars of trades know when they were built, but only in the memory. Days stay there longest.
+    /// Bars of trades record when they were built, but the store does not keep that. Daily bars stay in memory longest,
+    /// so they are used here.
     fn of_trades(sample: &Sample<'_>, since_us: i64, oldest: &AnyBar) -> Option<Self> {
         let is_recent = |bar: &AnyBar| bar.totals.is_some_and(|totals| totals.accepted.last >= since_us);
         if !is_recent(oldest) {
@@ -87,13 +115,13 @@ impl Backlog {
         Some(Self::new(before.map_or(i64::MIN, |day| day.bar.start)..oldest.bar.start))
     }
 
-    /// Adds a later time to a backlog.
+    /// Extends a backlog by a later period.
     pub(super) fn extended(backlog: Option<Self>, later: Range<i64>) -> Self {
         let Some(Self { time, quotes }) = backlog else { return Self::new(later) };
         Self { time: time.start.min(time.end)..later.end, quotes }
     }
 
-    /// Lets a backlog reach back at least to the start of a time that ends with it.
+    /// Extends a backlog so that it covers at least this period, and ends with it.
     pub(super) fn covering(backlog: Option<Self>, time: Range<i64>) -> Self {
         let Some(backlog) = backlog else { return Self::new(time) };
         Self { time: backlog.time.start.min(time.start)..time.end, ..backlog }
@@ -134,7 +162,8 @@ impl Backlog {
     }
 }
 
-/// About when a series began, if its oldest bar in the memory starts at `oldest`. Longer bars stay there for longer.
+/// Estimates when a series began, if its oldest bar in memory starts at `oldest`. It looks at the longer intervals,
+/// whose bars stay in memory for longer.
 pub(super) fn start_of_series(sample: &Sample<'_>, price: BarPrice, shorter: Interval, oldest: i64) -> i64 {
     Interval::ALL.into_iter().filter(|interval| *interval > shorter).fold(oldest, |start, interval| {
         let query = BarsQuery { interval, from: None, to: None, limit: 0 };

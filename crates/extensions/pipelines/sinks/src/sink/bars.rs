@@ -5,7 +5,7 @@ use std::ops::Range;
 use tickwire_market::bars::{AnyBar, BarPrice, BarsQuery, Interval};
 
 use super::{
-    bar_backlog::{Backlog, BarPast, SentUntil, start_of_series},
+    bar_backlog::{Backlog, BarHistory, SentUntil, start_of_series},
     rows::BarRow,
     sampled::{Sample, Sampler},
 };
@@ -13,16 +13,17 @@ use super::{
 /// The newest bar of a quiet symbol counts as complete this long after its end.
 const SETTLE_US: i64 = 1_000_000;
 
-/// Prices that came this long before the last round may not have been sent: bars follow them with a delay, and a symbol can move while its
-/// backlog is read.
+/// Prices from this long before the last round may not have been sent yet, because bars lag behind prices, and a symbol
+/// can move to another node while its backlog is read.
 const RECENT_US: i64 = 60_000_000;
 
-/// The memory keeps more bars than this, also when it is short. So a new symbol needs no read of the store.
+/// Even under memory pressure, a series keeps more bars than this. So a series with fewer has lost none, and the store
+/// need not be read.
 const KEPT_BARS_MIN: usize = 60;
 
 pub(super) struct BarSampler {
     interval: Interval,
-    past: BarPast,
+    history: BarHistory,
     /// The start of the last complete round. A symbol that is new to the sink has come since then.
     looked_us: i64,
     sent_until: SentUntil,
@@ -44,7 +45,7 @@ pub(super) struct SentSeries {
     earlier: Earlier,
 }
 
-/// The history before the bars in the memory.
+/// The history before the bars in memory.
 #[derive(Clone, Default, PartialEq, Eq)]
 struct Earlier {
     backlog: Option<Backlog>,
@@ -81,21 +82,21 @@ impl Sampler for BarSampler {
     }
 
     fn begin_round(&mut self) {
-        self.sent_until.load(&self.past);
+        self.sent_until.load(&self.history);
     }
 
     fn end_round(&mut self, began_us: i64, has_more: bool) {
         if !has_more {
-            self.sent_until.note_complete_round(&self.past, began_us);
+            self.sent_until.note_complete_round(&self.history, began_us);
         }
         self.looked_us = began_us;
-        self.past.rewound_to = None;
+        self.history.rewound_to = None;
     }
 }
 
 impl BarSampler {
-    pub(super) fn new(interval: Interval, past: BarPast) -> Self {
-        Self { interval, looked_us: past.sink_started_us, sent_until: SentUntil::default(), past }
+    pub(super) fn new(interval: Interval, history: BarHistory) -> Self {
+        Self { interval, looked_us: history.sink_started_us, sent_until: SentUntil::default(), history }
     }
 
     fn sample_series(&self, sample: &mut Sample<'_>, price: BarPrice, sent: Option<&SentSeries>) -> Option<SentSeries> {
@@ -111,21 +112,22 @@ impl BarSampler {
     }
 
     fn send_backlog(&self, sample: &mut Sample<'_>, price: BarPrice, earlier: Earlier) -> Earlier {
-        let backlog = earlier.backlog.zip(self.past.origin.store.as_deref());
+        let backlog = earlier.backlog.zip(self.history.origin.store.as_deref());
         Earlier {
             backlog: backlog.and_then(|(it, store)| it.send_page(sample, store, price, self.interval)),
             ..earlier
         }
     }
 
-    /// For a symbol that is new to the sink, finds the unsent bars that have left the memory. Without a store, they are counted.
+    /// For a symbol that is new to the sink, finds the unsent bars that have left the memory. Without a store, they are
+    /// counted.
     fn before_first(&self, sample: &mut Sample<'_>, price: BarPrice, memory: &[AnyBar], oldest: i64) -> Earlier {
         let since_us = self.looked_us.saturating_sub(RECENT_US);
         // A single node opens all symbols in the epoch of its start.
-        let is_new = self.past.origin.is_single_node && self.looked_us > self.past.sink_started_us;
+        let is_new = self.history.origin.is_single_node && self.looked_us > self.history.sink_started_us;
         let start = start_of_series(sample, price, self.interval, oldest);
-        if self.past.origin.store.is_some() {
-            let rewound = self.past.rewound_to.map(|from| Backlog::new(from..oldest));
+        if self.history.origin.store.is_some() {
+            let rewound = self.history.rewound_to.map(|from| Backlog::new(from..oldest));
             let backlog = rewound.or_else(|| {
                 let built = Backlog::since(sample, since_us, is_new, memory).filter(|_| memory.len() >= KEPT_BARS_MIN);
                 // The bar that was open then began earlier.
@@ -137,16 +139,16 @@ impl BarSampler {
             return Earlier { backlog, partial: None };
         }
         // Bars that left the memory before the sink started do not count as lost.
-        if Backlog::since(sample, since_us.max(self.past.sink_started_us), is_new, memory).is_some() {
+        if Backlog::since(sample, since_us.max(self.history.sink_started_us), is_new, memory).is_some() {
             sample.expired += self.count_bars(start..oldest);
         }
-        Earlier { backlog: None, partial: (start == oldest && oldest < self.past.node_started_us).then_some(oldest) }
+        Earlier { backlog: None, partial: (start == oldest && oldest < self.history.node_started_us).then_some(oldest) }
     }
 
-    /// The same for the bars between the last round and the oldest one in the memory.
+    /// The same for the bars that have left the memory since the last round.
     fn since_last(&self, sample: &mut Sample<'_>, sent: &SentSeries, oldest: i64) -> Earlier {
         let mut earlier = sent.earlier.clone();
-        if self.past.origin.store.is_none() {
+        if self.history.origin.store.is_none() {
             sample.expired += self.count_bars(sent.newest..oldest);
         } else if oldest > sent.from {
             earlier.backlog = Some(Backlog::extended(earlier.backlog, sent.from..oldest));

@@ -8,10 +8,12 @@ use tickwire_market::Symbol;
 use super::{Format, failure::Failure, format::Row};
 use crate::log::LogId;
 
-/// A batch ends when it has this size, 3.5 MiB. With its index, the blocks of the log and the allocator's reserve, a sink then takes less than 16 MiB.
+/// A batch ends when it has this size, 3.5 MiB. With its index, the blocks of the log and the allocator's reserve, a
+/// sink then takes less than 16 MiB.
 pub(super) const BATCH_BYTES: usize = 7 << 19;
 
-/// A batch that is no longer small gets its whole buffer at once. Doubling would leave as much behind in the allocator, and unused pages cost nothing.
+/// A batch that grows beyond this size gets its whole buffer at once. Repeated doubling would leave as much memory
+/// behind in the allocator, while unused pages cost nothing.
 const SMALL_BYTES: usize = 256 << 10;
 const BUFFER_BYTES: usize = 4 << 20;
 
@@ -20,10 +22,11 @@ pub(super) trait RowSource: Send {
     /// Returns the next rows.
     fn read(&mut self) -> Result<Batch, Failure>;
 
-    /// The first rows of the last batch are done. A later batch has the others again.
+    /// Notes that the first rows of the last batch are done. A later batch repeats the others.
     fn confirm(&mut self, batch: &Batch, rows: usize);
 
-    /// Takes a confirmed batch. The allocator returns memory late, so new buffers for each batch of a backlog would take several times their size.
+    /// Takes a confirmed batch to reuse its buffers. The allocator returns memory late, so new buffers for each batch
+    /// of a backlog would take several times their size.
     fn recycle(&mut self, _batch: Batch) {}
 }
 
@@ -99,7 +102,7 @@ impl Batch {
         BatchBuilder { bytes, rows: self.rows[first..].iter().map(|(key, end)| (key.clone(), end - skipped)).collect() }
     }
 
-    /// A builder with the buffers of this batch. A request that still has the bytes keeps them.
+    /// An empty builder that reuses the buffers of this batch, unless a request still holds them.
     pub(super) fn into_empty_builder(mut self) -> BatchBuilder {
         let mut bytes = self.bytes.try_into_mut().map(Vec::from).unwrap_or_default();
         bytes.clear();
@@ -107,19 +110,20 @@ impl Batch {
         BatchBuilder { bytes, rows: self.rows }
     }
 
-    /// One row as a message to a broker.
+    /// One row as a message to a message broker.
     pub(super) fn message(&self, format: &Format, row: usize) -> Bytes {
         let framed = self.body(row..row + 1);
         framed.slice_ref(format.message(&framed))
     }
 
-    /// The name by which a receiver recognises a repeated row.
+    /// The id by which a receiver recognises a duplicate row.
     pub(super) fn row_id(&self, row: usize) -> String {
         let RowKey { run, position, .. } = self.key(row);
         format!("{run}-{}-{position}", self.sink)
     }
 
-    /// The name by which a receiver recognises a repeated request. It has the number of rows, because a reload can choose other symbols.
+    /// The token by which a receiver recognises a repeated request. It includes the number of rows, because a reload
+    /// can select other symbols from the same positions.
     pub(super) fn token(&self, rows: Range<usize>) -> String {
         let last = self.key(rows.end - 1);
         format!("{}-{}-{}-{}-{}", last.run, self.sink, self.key(rows.start).position, last.position, rows.len())

@@ -1,6 +1,7 @@
 //! Sends each row as a record to a message broker.
 //!
-//! A full queue of NATS or RabbitMQ can decline one row and store the next. So rows travel in *rounds*, each with at most one row of a symbol.
+//! A full queue of NATS or RabbitMQ can refuse one row and store the next. To keep the order of each symbol, rows are
+//! sent in *rounds*, each of which has at most one row of a symbol.
 
 use std::{hash::Hash, ops::Range, sync::Arc};
 
@@ -14,10 +15,10 @@ use super::{
     failure::{Failure, FailureCode},
 };
 
-/// The most rows that are divided into rounds together. A failure scatters their rest over many small requests.
+/// The most rows that are divided into rounds at once. After a failure, the remaining ones need many small requests.
 const ROUNDS_WINDOW_MAX: usize = 2_000;
 
-/// A connection to a broker that has the topic.
+/// A connection to a message broker that has the topic.
 pub(super) struct BrokerReceiver {
     connection: Arc<dyn Connection>,
     topic: String,

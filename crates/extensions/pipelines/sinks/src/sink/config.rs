@@ -2,9 +2,10 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use tickwire_connectors::{ConnectionSettings, TlsSettings};
+use tickwire_connectors::ConnectionSettings;
 use tickwire_market::{Symbol, bars::Interval, names_copies};
 use tickwire_pubsub::Pattern;
+use tickwire_trust::ClientTls;
 
 /// A `[[sink]]`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -17,6 +18,8 @@ pub struct SinkConfig {
     pub symbols: Vec<Pattern>,
     /// The format of the rows.
     pub format: Format,
+    /// The time of a point in the line protocol.
+    pub time: PointTime,
     /// The time from one batch to the next, unless a batch is full.
     pub every: Duration,
     /// The most rows in a request.
@@ -49,6 +52,10 @@ pub enum What {
     Latest,
     /// The complete bars of an interval.
     Bars(Interval),
+    /// The start and the end of each session.
+    Sessions,
+    /// Each value of a named field in the tick log.
+    Fields,
 }
 
 impl What {
@@ -60,13 +67,15 @@ impl What {
             Self::Trades => "trades",
             Self::Latest => "latest",
             Self::Bars(_) => "bars",
+            Self::Sessions => "sessions",
+            Self::Fields => "fields",
         }
     }
 
     /// Whether the rows come from the tick log.
     #[must_use]
-    pub const fn reads_log(self) -> bool {
-        matches!(self, Self::Quotes | Self::Trades)
+    pub const fn reads_tick_log(self) -> bool {
+        matches!(self, Self::Quotes | Self::Trades | Self::Fields)
     }
 }
 
@@ -109,10 +118,12 @@ pub enum Destination {
     Http(HttpSettings),
     /// Each row is a record.
     Broker {
-        /// How to reach the broker.
+        /// How to reach the message broker.
         connection: ConnectionSettings,
         /// The topic, subject or queue.
         topic: String,
+        /// Whether at most one row of each symbol is in flight, which keeps their order if one is refused.
+        sends_in_rounds: bool,
     },
 }
 
@@ -127,7 +138,8 @@ impl Destination {
     }
 }
 
-/// How to reach a receiver over HTTP. The files are read again after each failure and each reload, so they can be replaced at any time.
+/// How to reach a receiver over HTTP. The files are read again after each failure and each reload, so they can be
+/// replaced at any time.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HttpSettings {
     /// The URL. `{batch}` stands for the name of a batch.
@@ -137,7 +149,7 @@ pub struct HttpSettings {
     /// A file with one `Name: value` on each line.
     pub headers_file: Option<PathBuf>,
     /// The files for `https://`.
-    pub tls: TlsSettings,
+    pub tls: ClientTls,
     /// The longest time of a request.
     pub timeout: Duration,
 }
@@ -149,4 +161,13 @@ pub enum UrlSetting {
     Text(String),
     /// `url_file`
     File(PathBuf),
+}
+
+/// The time of a quote or a trade in the line protocol.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PointTime {
+    /// When the node accepted it.
+    Accepted,
+    /// Its `ts`, which a repeat has too.
+    Published,
 }

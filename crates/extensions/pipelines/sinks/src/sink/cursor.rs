@@ -1,4 +1,4 @@
-//! The file that says how far a sink has come in the tick log.
+//! The file with the position of a reader in a log.
 //!
 //! It is one line of a fixed length with a checksum, and is overwritten in place. So it also works on a full disk.
 
@@ -15,29 +15,35 @@ const PREFIX: &str = "tickwire-cursor 1";
 
 /// The progress of a sink.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Cursor {
-    pub(crate) log: LogId,
+pub struct Cursor {
+    /// The log to which the positions refer.
+    pub log: LogId,
     /// All ticks before this position are done.
-    pub(crate) next: Position,
-    /// The end of the batch on its way. Without one, it is `next`.
-    pub(crate) batch_end: Position,
+    pub next: Position,
+    /// The end of the batch that is being sent. Without one, it equals `next`.
+    pub batch_end: Position,
 }
 
 /// The content of a cursor's file.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum SavedCursor {
+pub enum SavedCursor {
+    /// There is no file.
     Missing,
+    /// The checksum or the format is wrong.
     Damaged,
+    /// The file has this cursor.
     Valid(Cursor),
 }
 
 impl Cursor {
-    pub(crate) fn at(log: LogId, next: Position) -> Self {
+    /// A cursor without a batch in flight.
+    #[must_use]
+    pub fn at(log: LogId, next: Position) -> Self {
         Self { log, next, batch_end: next }
     }
 
-    /// An error says nothing about the content, and may pass.
-    pub(crate) fn load(path: &Path) -> io::Result<SavedCursor> {
+    /// Reads the file. An error does not mean that it is damaged, and may be temporary.
+    pub fn load(path: &Path) -> io::Result<SavedCursor> {
         let mut bytes = Vec::new();
         match File::open(path).and_then(|file| file.take(256).read_to_end(&mut bytes)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(SavedCursor::Missing),
@@ -46,8 +52,9 @@ impl Cursor {
         }
     }
 
-    /// Writes the file. It is synced if a batch is on its way: losing a confirmation only repeats that batch.
-    pub(crate) fn save(&self, path: &Path) -> io::Result<()> {
+    /// Writes the file. It is synced only before a batch is sent, because losing a later confirmation only repeats that
+    /// batch.
+    pub fn save(&self, path: &Path) -> io::Result<()> {
         let file = File::options().write(true).create(true).truncate(false).open(path)?;
         let line = self.line();
         file.write_all_at(line.as_bytes(), 0)?;
@@ -98,8 +105,8 @@ mod tests {
 
     #[test]
     fn longer_damaged_file_is_replaced() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("a.cursor");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("a.cursor");
         assert_eq!(Cursor::load(&path).unwrap(), SavedCursor::Missing);
         std::fs::write(&path, [0xff; 1_000]).unwrap();
         assert_eq!(Cursor::load(&path).unwrap(), SavedCursor::Damaged);

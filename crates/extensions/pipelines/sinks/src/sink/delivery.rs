@@ -1,15 +1,16 @@
-//! Decides which rows of a batch are sent next. A request that the receiver refuses is halved, until each bad row is alone.
+//! Decides which rows of a batch are sent next. A request that the receiver refuses is halved, until each bad row is
+//! alone.
 //!
-//! A wrong schema makes every row look bad. So a row is only given up if the receiver accepts another row of the same batch.
+//! A wrong schema makes every row look bad. So a row is only given up if the receiver accepts another row of the same
+//! batch.
 
 use std::ops::Range;
 
 use tickwire_faults::mutated;
 
 use super::AllRefused;
-use crate::SinkMutation;
 
-/// After this many refused rows in a row, the schema counts as wrong. Each of them costs two requests.
+/// After this many consecutive refused rows, the schema counts as wrong. Finding each of them costs two requests.
 pub(super) const SUSPECTS_MAX: usize = 100;
 
 /// A row that the receiver has refused when it was alone.
@@ -66,7 +67,8 @@ impl Delivery {
         self.requests.pop().map(|rows| self.note_accepted(rows.end)).unwrap_or_default()
     }
 
-    /// The same if it has taken only the rows with a mark in `confirmed`. The others are sent next, in their order.
+    /// The same if it has accepted only the rows whose flag is set in `confirmed`. The others are sent next, in their
+    /// order.
     pub fn accept_some(&mut self, confirmed: &[bool]) -> Vec<RefusedRow> {
         let last = confirmed.iter().rposition(|it| *it).filter(|_| !mutated(SinkMutation::ConfirmedRowsRepeated));
         let Some(last) = last else { return Vec::new() };
@@ -113,6 +115,18 @@ impl Delivery {
         }
         Ok(if is_last { std::mem::take(&mut self.suspects) } else { Vec::new() })
     }
+}
+
+tickwire_faults::mutations! {
+    /// A deliberate bug in the delivery of rows. The simulator must find each of them.
+    SinkMutation:
+
+    /// A request of which the receiver has taken a part is sent again whole.
+    ConfirmedRowsRepeated,
+    /// Only the rows before the first failed one count as confirmed.
+    LaterConfirmationsIgnored,
+    /// The rows before the last confirmed one count as confirmed.
+    FailedRowsSkipped,
 }
 
 #[cfg(test)]

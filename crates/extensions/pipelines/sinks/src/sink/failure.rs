@@ -7,7 +7,7 @@ use std::time::Duration;
 pub(super) enum FailureCode {
     /// The receiver is down, slow or busy.
     Unavailable,
-    /// A wrong password, or missing rights.
+    /// A wrong password, or missing permissions.
     Denied,
     /// The URL, the topic or a file of the settings does not work.
     Misconfigured,

@@ -6,7 +6,7 @@ use tickwire_connectors::{BrokerKind, ConnectionSettings};
 use tickwire_market::{Decimal, Sides, Symbol, Tick, TickKind, TradeAction, TradeEffect, TradeSide, TradeTick};
 use tickwire_pubsub::{Epoch, Stamp};
 
-use super::{AllRefused, Destination, Format, SinkConfig, SinkStart, What};
+use super::{AllRefused, Destination, Format, PointTime, SinkConfig, SinkStart, What};
 
 pub(super) const EPOCH: Epoch = Epoch { clock: 1_700_000_000_000_000, incarnation: 2, node: 3 };
 
@@ -35,6 +35,7 @@ pub(super) fn trade(symbol: &str, seq: u64) -> Tick {
         side: Some(TradeSide::Buy),
         effect: TradeEffect::All,
         action: TradeAction::New,
+        auction: None,
     };
     Tick { id: Some("4711".into()), ts: Some(5), kind: TickKind::Trade(trade), ..quote(symbol, seq) }
 }
@@ -46,6 +47,7 @@ pub(super) fn config(what: What) -> SinkConfig {
         what,
         symbols: Vec::new(),
         format: Format::Json,
+        time: PointTime::Accepted,
         every: Duration::from_millis(2),
         batch_rows: 1_000,
         start: SinkStart::Oldest,
@@ -53,6 +55,7 @@ pub(super) fn config(what: What) -> SinkConfig {
         destination: Destination::Broker {
             connection: ConnectionSettings::new(BrokerKind::Kafka, Vec::new()),
             topic: "rows".to_owned(),
+            sends_in_rounds: false,
         },
     }
 }

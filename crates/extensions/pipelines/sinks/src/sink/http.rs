@@ -1,8 +1,9 @@
 //! Sends rows as the body of a `POST`.
 //!
-//! The URL and the headers can contain secrets. So no message repeats them, and they are removed from the answers of the receiver.
+//! The URL and the headers can contain secrets. So no message repeats them, and they are removed from the answers of
+//! the receiver.
 
-use std::{fs::File, io::Read as _, ops::Range, path::Path, sync::Arc, time::Duration};
+use std::{ops::Range, path::Path, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use reqwest::{
@@ -22,7 +23,8 @@ const TOKEN: &str = "{batch}";
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Servers close idle connections after a few seconds. A request that meets this moment would fail.
+/// Servers close idle connections after a few seconds, and a request at that moment would fail. So this side closes
+/// them first.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A longer `Retry-After` is cut to this.
@@ -38,8 +40,9 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 /// The values of these parameters are not secret, and explain an error.
 const PUBLIC_PARAMETERS: [&str; 5] = ["db", "database", "bucket", "org", "query"];
 
-/// The errors of ClickHouse that the values of a row cause: text that cannot be parsed, a wrong type, a value out of range, a division by zero, a
-/// missing value, `throwIf`, a constraint, and an unknown element of an enum. It answers most of them with the status 500.
+/// The errors of ClickHouse that the values of a row cause: text that cannot be parsed, a wrong type, a value out of
+/// range, a division by zero, a missing value, `throwIf`, a constraint, and an unknown element of an enum. It answers
+/// most of them with the status 500.
 const CLICKHOUSE_ROW_ERRORS: [u16; 19] =
     [6, 25, 26, 27, 38, 41, 53, 69, 70, 72, 117, 131, 153, 321, 349, 395, 407, 469, 691];
 
@@ -91,7 +94,8 @@ impl HttpReceiver {
         self.current_client().await.send(batch, rows).await
     }
 
-    /// Unusable files leave the client as it is. After a failed request, a new receiver reports them.
+    /// Builds a new client if the files have changed. If they are unusable, the old client stays, and the problem is
+    /// reported after the next failed request.
     async fn current_client(&self) -> Arc<HttpClient> {
         let known = Arc::clone(&self.client.lock());
         let settings = Arc::clone(&self.settings);
@@ -119,7 +123,7 @@ impl Credentials {
             Some((user, path)) => Some((user.clone(), read_file(path)?.trim_end_matches(['\r', '\n']).to_owned())),
             None => None,
         };
-        let tls = settings.tls.files().read().map_err(|error| error.to_string())?;
+        let tls = settings.tls.read().map_err(|error| error.to_string())?;
         Ok(Self { url, header_lines, login, tls })
     }
 }
@@ -161,7 +165,7 @@ impl HttpClient {
         let response = request.send().await.map_err(|error| self.explain(&error))?;
         let status = response.status();
         let retry_after = response.headers().get(header::RETRY_AFTER).and_then(|it| it.to_str().ok()?.parse().ok());
-        // Also after a success, so that the connection can be used again.
+        // The body is read even after a success, so that the connection can be used again.
         let answer = read_answer(response).await;
         let Some(code) = failure_code(status, &answer) else { return Ok(None) };
         let excerpt = self.secrets.excerpt(&answer);
@@ -217,11 +221,7 @@ fn client(settings: &HttpSettings, tls: &TlsContents, is_encrypted: bool) -> Res
 }
 
 fn read_file(path: &Path) -> Result<String, String> {
-    let mut text = String::new();
-    let read = File::open(path).and_then(|file| file.take(FILE_BYTES_MAX).read_to_string(&mut text));
-    // Editors on Windows begin a file with this mark.
-    read.map(|_| text.trim_start_matches('\u{feff}').to_owned())
-        .map_err(|error| format!("cannot read {}: {error}", path.display()))
+    tickwire_trust::read_text(path, FILE_BYTES_MAX).map_err(|error| format!("cannot read {}: {error}", path.display()))
 }
 
 async fn read_answer(mut response: Response) -> String {
@@ -247,7 +247,8 @@ fn failure_code(status: StatusCode, answer: &str) -> Option<FailureCode> {
     }
 }
 
-/// The number of points that InfluxDB has dropped for their age. Its versions answer with 400, 422 or 500, and write the other points.
+/// The number of points that InfluxDB has dropped for their age. Its versions answer with 400, 422 or 500, and write
+/// the other points.
 fn beyond_retention(answer: &str) -> Option<usize> {
     let (reason, count) = answer.split_once("partial write: ")?.1.rsplit_once("dropped=")?;
     let is_age = ["beyond retention policy", "outside retention policy"].iter().any(|words| reason.contains(words));
@@ -315,7 +316,8 @@ pub fn has_secret(text: &str) -> bool {
         || url.query_pairs().any(|(name, value)| !value.contains(TOKEN) && is_secret(name.to_ascii_lowercase()))
 }
 
-/// Whether a part of a path looks like the token of a webhook. Names and dates change less often between small letters, capitals and digits.
+/// Whether a part of a path looks like the token of a webhook. Names and dates change less often between small letters,
+/// capitals and digits.
 fn looks_random(segment: &str) -> bool {
     const BYTES_MIN: usize = 16;
     const CHANGES_MIN: usize = 6;

@@ -11,8 +11,8 @@ use super::{
     sampled::{Sample, Sampler},
 };
 
-/// The first value of a symbol on this node is sent again after this time. The last row of the former owner can arrive after the first one of this
-/// node, and a compacted topic keeps the row that arrives last.
+/// The first value of a symbol on this node is sent again after this time. The last row of the former owner can arrive
+/// after the first one of this node, and a compacted topic keeps the row that arrives last.
 const REPEAT_AFTER: Duration = Duration::from_secs(5);
 
 pub(super) struct LatestSampler;
@@ -52,7 +52,7 @@ struct Payload<'a> {
     source: Option<&'a str>,
 }
 
-/// A quote that replaces the whole value.
+/// The whole value of a symbol as a tick.
 fn tick_of(latest: &Latest, now: Moment) -> Option<Tick> {
     let payload: Payload<'_> = serde_json::from_slice(&latest.quote).ok()?;
     let number = |text: Option<&str>| text?.parse().ok();

@@ -1,4 +1,4 @@
-//! How far a sink has come in the tick log or the session log.
+//! The position of a sink in the tick log or the session log.
 
 use std::{
     path::{Path, PathBuf},
@@ -58,7 +58,7 @@ impl LogPosition {
         self.cursor
     }
 
-    /// Notes where the batch on its way ends, so that it gets the same rows after a restart.
+    /// Notes where the batch in flight ends, so that it gets the same rows after a restart.
     pub(super) fn begin_batch(&mut self, end: Position, rows: usize) {
         self.cursor.batch_end = end;
         if rows > 0 {
@@ -76,7 +76,7 @@ impl LogPosition {
         }
     }
 
-    /// Sending continues without the file. A restart then repeats more rows.
+    /// If the file cannot be written, the sink continues, and a restart repeats more rows.
     fn save(&self) {
         self.progress.set_cursor(self.cursor.next);
         if let Err(error) = self.cursor.save(&self.path) {
@@ -86,6 +86,6 @@ impl LogPosition {
     }
 }
 
-pub(super) fn cursor_path(folder: &Path, sink: &str) -> PathBuf {
-    folder.join(format!("{sink}.cursor"))
+pub(super) fn cursor_path(directory: &Path, sink: &str) -> PathBuf {
+    directory.join(format!("{sink}.cursor"))
 }

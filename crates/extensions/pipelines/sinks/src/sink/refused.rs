@@ -22,8 +22,8 @@ pub(super) struct RefusedFile {
 }
 
 impl RefusedFile {
-    pub(super) fn new(log_folder: &Path, sink: &str) -> Self {
-        Self { path: log_folder.join("refused").join(format!("{sink}.ndjson")), limit: FILE_LIMIT }
+    pub(super) fn new(log_directory: &Path, sink: &str) -> Self {
+        Self { path: log_directory.join("refused").join(format!("{sink}.ndjson")), limit: FILE_LIMIT }
     }
 
     /// Appends and syncs, because the cursor then moves beyond these rows.
@@ -57,8 +57,8 @@ mod tests {
 
     #[test]
     fn no_row_is_deleted_while_the_disk_has_room() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = RefusedFile::new(folder.path(), "a");
+        let directory = tempfile::tempdir().unwrap();
+        let file = RefusedFile::new(directory.path(), "a");
         file.append("1\n").unwrap();
         File::options().write(true).open(&file.path).unwrap().set_len(FILE_LIMIT.bytes()).unwrap();
 
@@ -68,12 +68,12 @@ mod tests {
 
     #[test]
     fn two_files_keep_the_newest_rows() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = RefusedFile { limit: SizeLimit::Fixed(4), ..RefusedFile::new(folder.path(), "a") };
+        let directory = tempfile::tempdir().unwrap();
+        let file = RefusedFile { limit: SizeLimit::Fixed(4), ..RefusedFile::new(directory.path(), "a") };
         for number in 1..=7 {
             file.append(&format!("{number}\n")).unwrap();
         }
-        let refused = folder.path().join("refused");
+        let refused = directory.path().join("refused");
         assert_eq!(fs::read_dir(&refused).unwrap().count(), 2);
         assert_eq!(fs::read_to_string(refused.join("a.old.ndjson")).unwrap(), "5\n6\n");
         assert_eq!(fs::read_to_string(refused.join("a.ndjson")).unwrap(), "7\n");

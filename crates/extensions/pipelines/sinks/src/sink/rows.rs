@@ -5,8 +5,10 @@ use tickwire_market::{
     bars::{AnyBar, BarPrice, Interval},
 };
 
-use super::format::{Column, Row, RowWriter};
-use crate::PointTime;
+use super::{
+    PointTime,
+    format::{Column, Row, RowWriter},
+};
 
 const SYMBOL: Column = Column("symbol", 1);
 
@@ -50,7 +52,7 @@ impl Row for TickRow<'_> {
     }
 }
 
-/// A point of the line protocol whose time and `key` are the same for each repeat of its tick.
+/// A point of the line protocol whose time and `key` are the same for all duplicates of its tick.
 pub(super) struct KeyedRow<'a>(pub(super) &'a Tick);
 
 impl KeyedRow<'_> {
@@ -70,7 +72,8 @@ impl Row for KeyedRow<'_> {
         writer.text(Column("key", 25), &self.key());
     }
 
-    /// The nanoseconds come from the key. Most keys end in a number that counts up, and no two of those get the same time.
+    /// The nanoseconds come from the key. Most keys end in a number that counts up, and no two of those get the same
+    /// time.
     fn time_ns(&self) -> i64 {
         /// The largest prime below a million. `pseq` grows in steps of a power of two.
         const PLACES: u64 = 999_983;
@@ -128,7 +131,8 @@ fn point_time(unix_us: i64, serial: u64) -> i64 {
 
 fn write_quote(writer: &mut impl RowWriter, sides: Option<&Sides>, last: Option<&LastTrade>) {
     if let Some(sides) = sides {
-        // Sizes of zero tell an empty book from a quote that leaves the book alone. Publishers write it in the same way.
+        // Sizes of zero distinguish a quote that clears the bid and the ask from one that leaves them unchanged.
+        // Publishers write it in the same way.
         let empty = (*sides == Sides::default()).then_some(Decimal::ZERO);
         writer.decimal(Column("bid", 2), sides.bid);
         writer.decimal(Column("ask", 3), sides.ask);

@@ -1,35 +1,29 @@
 //! The running sinks of a node. A reload replaces one sink without touching the others.
 
-use std::{
-    fmt,
-    sync::{Arc, OnceLock},
-    time::Duration,
-};
+use std::{fmt, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
-use tickwire_connectors::{BrokerError, ConnectionOptions, ConnectionSettings, Connector};
+use tickwire_connectors::{BrokerError, ConnectionSettings, Connector};
 use tickwire_market::Clock;
 use tokio::sync::watch;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
-    MarketValues, SinkConfig, SinkState, SinkStatus,
-    bar_backlog::BarPast,
-    source::{Logs, SinkSource},
-    status::Progress,
+    MarketValues, SinkConfig, SinkState, SinkStatus, What,
+    bar_backlog::{BarHistory, BarOrigin},
+    status::{Progress, SourceLog},
     task::{Phase, SinkTask, blocking},
     ticks::move_cursor,
 };
-use crate::{BarOrigin, SessionLog, SinkSettings, log::TickLog};
+use crate::{log::TickLog, session_log::SessionLog};
 
-/// How long a reload waits for a request on its way. The next sink of that name repeats an aborted one.
+/// How long a reload waits for a request in flight. The next sink of that name repeats an aborted one.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
-type ConnectorOf =
-    dyn Fn(&ConnectionSettings, &ConnectionOptions) -> Result<Arc<dyn Connector>, BrokerError> + Send + Sync;
+type ConnectorOf = dyn Fn(&ConnectionSettings) -> Result<Arc<dyn Connector>, BrokerError> + Send + Sync;
 
-/// Finds the client of a broker. The default has the real clients.
+/// Finds the client of a message broker. The default has the real clients.
 #[derive(Clone)]
 pub struct Connect(pub(super) Arc<ConnectorOf>);
 
@@ -48,11 +42,15 @@ impl fmt::Debug for Connect {
 /// The parts of a node that sinks use.
 #[derive(Debug, Clone)]
 pub struct SinkParts {
-    /// Quotes and trades come from here. Its folder has the cursors and the refused rows.
+    /// Quotes and trades come from here. Its directory has the cursors and the refused rows.
     pub log: Option<TickLog>,
+    /// Session records come from here.
+    pub session_log: Option<Arc<SessionLog>>,
     /// Latest values and bars come from here.
     pub market: Arc<dyn MarketValues>,
-    /// The clients of brokers.
+    /// The bars that have left the memory come from here.
+    pub bar_origin: BarOrigin,
+    /// The clients of message brokers.
     pub connect: Connect,
     /// The time.
     pub clock: Clock,
@@ -62,11 +60,9 @@ pub struct SinkParts {
 #[derive(Debug)]
 pub struct Sinks {
     parts: SinkParts,
-    pub(crate) bar_origin: OnceLock<BarOrigin>,
-    pub(crate) session_log: OnceLock<Arc<SessionLog>>,
     /// When the node started.
     started_us: i64,
-    pub(crate) tracker: TaskTracker,
+    tracker: TaskTracker,
     cancel: CancellationToken,
     running: Mutex<Vec<Arc<Running>>>,
     /// A reload, a rewind and the drain take turns with this lock. After the drain, no sink starts.
@@ -75,7 +71,7 @@ pub struct Sinks {
 
 #[derive(Debug)]
 struct Running {
-    settings: SinkSettings,
+    config: SinkConfig,
     progress: Arc<Progress>,
     phase: watch::Sender<Phase>,
     abort: CancellationToken,
@@ -86,8 +82,6 @@ impl Sinks {
     #[must_use]
     pub fn new(parts: SinkParts, tracker: TaskTracker, cancel: CancellationToken) -> Self {
         Self {
-            bar_origin: OnceLock::new(),
-            session_log: OnceLock::new(),
             started_us: parts.clock.now().unix_us,
             parts,
             tracker,
@@ -97,21 +91,17 @@ impl Sinks {
         }
     }
 
-    /// Runs exactly these sinks. Those with unchanged settings keep running. A changed one continues at the cursor of its name.
-    pub async fn replace(&self, configs: &[SinkConfig]) {
-        self.run_only(&configs.iter().cloned().map(SinkSettings::from).collect::<Vec<_>>()).await;
-    }
-
-    /// [`Sinks::replace`] with all settings.
-    pub async fn run_only(&self, all: &[SinkSettings]) {
+    /// Runs exactly these sinks. Those with unchanged settings keep running. A changed one continues at the cursor of
+    /// its name.
+    pub async fn replace(&self, all: &[SinkConfig]) {
         let is_drained = self.is_drained.lock().await;
         if *is_drained {
             return;
         }
         let before = self.running.lock().clone();
-        let (kept, ending): (Vec<_>, Vec<_>) = before.into_iter().partition(|sink| all.contains(&sink.settings));
+        let (kept, ending): (Vec<_>, Vec<_>) = before.into_iter().partition(|sink| all.contains(&sink.config));
         join_all(ending.iter().map(|sink| sink.end(Phase::Stopping, STOP_TIMEOUT))).await;
-        for sink in ending.iter().filter(|sink| all.iter().all(|it| it.config.name != sink.settings.config.name)) {
+        for sink in ending.iter().filter(|sink| all.iter().all(|it| it.name != sink.config.name)) {
             let SinkStatus { name, lag_ticks, .. } = sink.progress.status();
             tracing::info!(sink = name, unsent_ticks = lag_ticks, "sink was removed; its cursor stays");
         }
@@ -119,69 +109,69 @@ impl Sinks {
             sink.phase.send_replace(Phase::Running);
         }
         if let Some(log) = &self.parts.log {
-            log.unsent().set_sinks(all.iter().filter(|it| it.source.reads_tick_log()).map(|it| &it.config.name));
+            log.unsent().set_sinks(all.iter().filter(|it| it.what.reads_tick_log()).map(|it| &it.name));
         }
-        if let Some(log) = self.session_log.get() {
-            log.unsent.set_sinks(all.iter().filter(|it| it.source == SinkSource::Sessions).map(|it| &it.config.name));
+        if let Some(log) = &self.parts.session_log {
+            log.unsent.set_sinks(all.iter().filter(|it| it.what == What::Sessions).map(|it| &it.name));
         }
 
-        let keep_or_start = |settings: &SinkSettings| {
-            kept.iter().find(|sink| sink.settings == *settings).map_or_else(|| self.start(settings, None), Arc::clone)
+        let keep_or_start = |config: &SinkConfig| {
+            kept.iter().find(|sink| sink.config == *config).map_or_else(|| self.start(config, None), Arc::clone)
         };
         let running = all.iter().map(keep_or_start).collect();
         *self.running.lock() = running;
     }
 
-    pub(crate) async fn restart_at(&self, name: &str, time_us: i64) -> Result<String, String> {
+    /// Lets a sink continue at a time. Returns the result in words.
+    ///
+    /// # Errors
+    /// The reason why the sink stays where it is.
+    pub async fn rewind(self: Arc<Self>, name: String, time_us: i64) -> Result<String, String> {
+        // The sink must start again even if the caller stops waiting.
+        let task = self.tracker.clone().spawn(async move { self.restart_at(&name, time_us).await });
+        task.await.map_err(|_| "internal error; see the server log")?
+    }
+
+    async fn restart_at(&self, name: &str, time_us: i64) -> Result<String, String> {
         let is_drained = self.is_drained.lock().await;
         if *is_drained {
             return Err("the node is stopping".to_owned());
         }
-        let found = self.running.lock().iter().cloned().enumerate().find(|(_, sink)| sink.settings.config.name == name);
+        let found = self.running.lock().iter().cloned().enumerate().find(|(_, sink)| sink.config.name == name);
         let (index, sink) = found.ok_or("the node has no sink with this name")?;
-        if sink.settings.source == SinkSource::Sessions {
+        if sink.config.what == What::Sessions {
             return Err("a sink of sessions cannot be rewound; rename it to send all records again".to_owned());
         }
         sink.end(Phase::Stopping, STOP_TIMEOUT).await;
         let name = name.to_owned();
-        let moved = match (sink.settings.source, self.parts.log.clone()) {
-            (SinkSource::Latest, _) => Ok("sends all values again".to_owned()),
-            (SinkSource::Bars(_), _) if self.bar_origin.get().is_some_and(|it| it.store.is_some()) => {
+        let moved = match (sink.config.what, self.parts.log.clone()) {
+            (What::Latest, _) => Ok("sends all values again".to_owned()),
+            (What::Bars(_), _) if self.parts.bar_origin.store.is_some() => {
                 Ok("sends the bars of the store and the memory again".to_owned())
             }
-            (SinkSource::Bars(_), _) => Ok("sends the bars of the memory again".to_owned()),
+            (What::Bars(_), _) => Ok("sends the bars of the memory again".to_owned()),
             (_, None) => Err("the node has no tick log".to_owned()),
             (_, Some(log)) => {
                 let waiting = blocking(move || move_cursor(&log, &name, time_us)).await;
                 waiting.map(|ticks| format!("{ticks} ticks wait")).map_err(|error| error.to_string())
             }
         };
-        let started = self.start(&sink.settings, Some(time_us));
+        let started = self.start(&sink.config, Some(time_us));
         self.running.lock()[index] = started;
         moved
     }
 
-    fn start(&self, settings: &SinkSettings, rewound_to: Option<i64>) -> Arc<Running> {
-        let config = &settings.config;
-        let logs = Logs { ticks: self.parts.log.clone(), sessions: self.session_log.get().cloned() };
-        let progress = Arc::new(Progress::new(config, settings.source, logs.clone(), self.parts.clock.clone()));
-        tracing::info!(
-            sink = config.name,
-            kind = config.destination.kind(),
-            what = settings.source.name(),
-            "sink starts"
-        );
+    fn start(&self, config: &SinkConfig, rewound_to: Option<i64>) -> Arc<Running> {
+        let log = SourceLog::of(config.what, &self.parts);
+        let progress = Arc::new(Progress::new(config, log, self.parts.clock.clone()));
+        tracing::info!(sink = config.name, kind = config.destination.kind(), what = config.what.name(), "sink starts");
         let (phase, watched) = watch::channel(Phase::Running);
         let abort = self.cancel.child_token();
         let task = SinkTask {
             config: Arc::new(config.clone()),
-            connection: settings.connection.clone(),
-            time: settings.time,
-            source: settings.source,
-            session_log: logs.sessions,
-            past: BarPast {
+            history: BarHistory {
                 sink: config.name.clone(),
-                origin: self.bar_origin.get().cloned().unwrap_or_default(),
+                origin: self.parts.bar_origin.clone(),
                 node_started_us: self.started_us,
                 sink_started_us: self.parts.clock.now().unix_us,
                 rewound_to,
@@ -193,7 +183,7 @@ impl Sinks {
             newest: self.parts.log.as_ref().map_or(0, TickLog::end),
         };
         self.tracker.spawn(task.run());
-        Arc::new(Running { settings: settings.clone(), progress, phase, abort })
+        Arc::new(Running { config: config.clone(), progress, phase, abort })
     }
 
     /// The status of all sinks, in the order of the configuration.
@@ -202,12 +192,12 @@ impl Sinks {
         self.running.lock().iter().map(|sink| sink.progress.status()).collect()
     }
 
-    /// The sinks that have not sent all records of the session log, each with the number that it has left.
+    /// The sinks that have not sent all records of the session log, each with the number of its unsent records.
     #[must_use]
     pub fn unsent_sessions(&self) -> Vec<(String, u64)> {
-        let Some(log) = self.session_log.get() else { return Vec::new() };
+        let Some(log) = &self.parts.session_log else { return Vec::new() };
         let running = self.running.lock();
-        let sinks = running.iter().filter(|sink| sink.settings.source == SinkSource::Sessions);
+        let sinks = running.iter().filter(|sink| sink.config.what == What::Sessions);
 
         // A sink that could not read its cursor may have sent nothing.
         let unsent = |status: SinkStatus| (status.name, status.lag_ticks.unwrap_or_else(|| log.end()));
@@ -227,8 +217,8 @@ impl Sinks {
         for sink in &running {
             let SinkStatus { name, state, lag_ticks, lag_seconds, .. } = sink.progress.status();
             match lag_ticks {
-                // `unsent_sessions` has these, also after a drain that was aborted.
-                Some(1..) if sink.settings.source == SinkSource::Sessions => {}
+                // These are reported through `unsent_sessions`, which also works after an aborted drain.
+                Some(1..) if sink.config.what == What::Sessions => {}
                 Some(unsent_ticks @ 1..) => tracing::warn!(
                     sink = name,
                     unsent_ticks,

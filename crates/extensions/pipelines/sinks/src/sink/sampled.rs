@@ -76,11 +76,12 @@ pub(super) trait Sampler: Send {
     /// This may block, like the next one.
     fn begin_round(&mut self) {}
 
-    /// The receiver has all rows of a round that began at this time. `has_more`: it still lacks earlier ones.
+    /// Notes that the receiver has all rows of a round that began at this time. With `has_more`, it still lacks older
+    /// rows.
     fn end_round(&mut self, _began_us: i64, _has_more: bool) {}
 }
 
-/// One look at one symbol.
+/// Collects the rows of one symbol in one round.
 pub(super) struct Sample<'a> {
     pub(super) market: &'a dyn MarketValues,
     pub(super) symbol: &'a Symbol,
@@ -89,7 +90,8 @@ pub(super) struct Sample<'a> {
     pub(super) expired: u64,
     /// Whether the symbol has more rows, so that the next round must follow at once.
     pub(super) has_more: bool,
-    /// Whether the store has not answered during this batch. It is not asked again, because each attempt can take seconds.
+    /// Whether the store has not answered during this batch. It is not asked again, because each attempt can take
+    /// seconds.
     pub(super) has_store_failed: &'a mut bool,
     config: &'a SinkConfig,
     builder: &'a mut BatchBuilder,

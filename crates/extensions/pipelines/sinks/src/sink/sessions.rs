@@ -36,11 +36,11 @@ impl SessionRows {
         progress: Arc<Progress>,
         log: Arc<SessionLog>,
     ) -> Result<Self, Failure> {
-        let extent = LogExtent::of(&log.folder).map_err(disk_failure)?;
+        let extent = LogExtent::of(&log.directory).map_err(disk_failure)?;
         let first = extent.segments.first().copied().unwrap_or(extent.end);
         let bounds = LogBounds { name: "session log", id: LogId(log.id), first, end: log.end(), start: first };
 
-        let position = LogPosition::open(cursor_path(&log.folder, &config.name), &bounds, Arc::clone(&progress))?;
+        let position = LogPosition::open(cursor_path(&log.directory, &config.name), &bounds, Arc::clone(&progress))?;
         log.unsent.set_position(&config.name, position.cursor().next);
         Ok(Self { config, progress, log, reader: None, position })
     }
@@ -51,8 +51,8 @@ impl RowSource for SessionRows {
         let Cursor { mut next, batch_end, .. } = self.position.cursor();
         let continued = self.reader.take().filter(|(_, position)| *position == next);
         let mut reader =
-            continued.map_or_else(|| BlockReader::new(&self.log.folder, self.log.id), |(reader, _)| reader);
-        // A batch that was on its way must get the same rows again.
+            continued.map_or_else(|| BlockReader::new(&self.log.directory, self.log.id), |(reader, _)| reader);
+        // A batch that was in flight must get the same rows again.
         let until = if batch_end > next { batch_end } else { self.log.end() };
         let mut builder = BatchBuilder::default();
         while next < until && builder.rows() < self.config.batch_rows && builder.bytes() < BATCH_BYTES {

@@ -1,6 +1,6 @@
 //! Tells operators how a sink is doing: in its status, its metrics and the log.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use metrics::{counter, gauge};
 use parking_lot::Mutex;
@@ -9,12 +9,14 @@ use tickwire_market::Clock;
 use tickwire_timing::ThrottleByCode;
 
 use super::{
-    SinkConfig,
+    SinkConfig, SinkParts, What,
     failure::{Failure, FailureCode},
     metrics as names,
-    source::{Logs, SinkSource},
 };
-use crate::log::Position;
+use crate::{
+    log::{Position, TickLog},
+    session_log::SessionLog,
+};
 
 /// How often a failure that continues is logged.
 const LOG_INTERVAL: Duration = Duration::from_mins(1);
@@ -92,10 +94,34 @@ pub struct SinkError {
 #[derive(Debug)]
 pub(super) struct Progress {
     name: String,
-    source: SinkSource,
-    logs: Logs,
+    log: Option<SourceLog>,
     clock: Clock,
     known: Mutex<Known>,
+}
+
+/// The log from which a sink reads.
+#[derive(Debug)]
+pub(super) enum SourceLog {
+    Ticks(TickLog),
+    Sessions(Arc<SessionLog>),
+}
+
+impl SourceLog {
+    /// `None` if the rows come from memory, or the node lacks the log.
+    pub(super) fn of(what: What, parts: &SinkParts) -> Option<Self> {
+        match what {
+            What::Quotes | What::Trades | What::Fields => parts.log.clone().map(Self::Ticks),
+            What::Sessions => parts.session_log.clone().map(Self::Sessions),
+            What::Latest | What::Bars(_) => None,
+        }
+    }
+
+    fn end(&self) -> Position {
+        match self {
+            Self::Ticks(log) => log.end(),
+            Self::Sessions(log) => log.end(),
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -108,7 +134,7 @@ struct Known {
 }
 
 impl Progress {
-    pub(super) fn new(config: &SinkConfig, source: SinkSource, logs: Logs, clock: Clock) -> Self {
+    pub(super) fn new(config: &SinkConfig, log: Option<SourceLog>, clock: Clock) -> Self {
         let name = config.name.clone();
         // An alert on an increase needs the zero before it.
         for metric in [names::ROWS, names::REFUSED] {
@@ -120,7 +146,7 @@ impl Progress {
         let status = SinkStatus {
             name: name.clone(),
             kind: config.destination.kind().to_owned(),
-            what: source.name().to_owned(),
+            what: config.what.name().to_owned(),
             state: SinkState::Connecting,
             cursor: None,
             lag_ticks: None,
@@ -132,8 +158,7 @@ impl Progress {
         };
         Self {
             name,
-            source,
-            logs,
+            log,
             clock,
             known: Mutex::new(Known { status, oldest_us: None, logged: ThrottleByCode::new(LOG_INTERVAL) }),
         }
@@ -141,7 +166,7 @@ impl Progress {
 
     pub(super) fn status(&self) -> SinkStatus {
         let known = self.known.lock();
-        let end = self.logs.end_of(self.source);
+        let end = self.log.as_ref().map(SourceLog::end);
         let lag_ticks = known.status.cursor.zip(end).map(|(next, end)| end.saturating_sub(next));
         let lag_us = known.oldest_us.map_or(0, |oldest| self.clock.now().unix_us.saturating_sub(oldest).max(0));
         SinkStatus { lag_ticks, lag_seconds: lag_us as f64 / 1e6, ..known.status.clone() }

@@ -4,14 +4,13 @@ use std::{ops::Range, panic::AssertUnwindSafe, sync::Arc, time::Duration};
 
 use futures_util::FutureExt as _;
 use parking_lot::Mutex;
-use tickwire_connectors::ConnectionOptions;
 use tickwire_timing::Backoff;
 use tokio::{sync::watch, time::Instant};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Destination, SinkConfig, SinkParts, SinkState,
-    bar_backlog::BarPast,
+    Destination, SinkConfig, SinkParts, SinkState, What,
+    bar_backlog::BarHistory,
     bars::BarSampler,
     batch::{Batch, RowSource},
     broker::BrokerReceiver,
@@ -22,42 +21,39 @@ use super::{
     refused::{self, RefusedFile},
     sampled::SampledRows,
     sessions::SessionRows,
-    source::SinkSource,
     status::Progress,
     ticks::TickRows,
 };
-use crate::{PointTime, log::Position, session_log::SessionLog};
+use crate::log::Position;
 
 const PAUSES: Backoff = Backoff { first: Duration::from_millis(100), cap: Duration::from_secs(10) };
 
-/// A drain gives up after this many failures in a row, unless rows wait that are worth the rest of its time.
+/// A drain gives up after this many consecutive failures, unless rows are waiting and further attempts may still
+/// deliver them.
 const DRAIN_ATTEMPTS: u32 = 3;
 
 const GAUGES_EVERY: Duration = Duration::from_secs(1);
 
-/// The order that a sink has from its owner.
+/// What the node currently wants a sink to do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Phase {
     /// Each reload sets this again.
     Running,
     /// Send the rest without waiting, and end.
     Draining,
-    /// Finish the batch on its way, and end.
+    /// Finish the batch in flight, and end.
     Stopping,
 }
 
 /// One sink.
 pub(super) struct SinkTask {
     pub(super) config: Arc<SinkConfig>,
-    pub(super) connection: ConnectionOptions,
-    pub(super) time: PointTime,
-    pub(super) source: SinkSource,
-    pub(super) session_log: Option<Arc<SessionLog>>,
-    pub(super) past: BarPast,
+    pub(super) history: BarHistory,
     pub(super) parts: SinkParts,
     pub(super) progress: Arc<Progress>,
     pub(super) phase: watch::Receiver<Phase>,
-    /// Ends a request on its way. Steps on the disk always finish, so that a successor finds the cursor at rest.
+    /// Aborts the current request. Steps on the disk always finish, so that the cursor no longer changes when the next
+    /// sink of this name opens it.
     pub(super) abort: CancellationToken,
     /// The end of the log at the start.
     pub(super) newest: Position,
@@ -143,9 +139,10 @@ impl SinkTask {
                     let pause = PAUSES.steady_delay_at(failures, fastrand::f64());
                     failures = failures.saturating_add(1);
                     if phase == Phase::Draining && failures >= DRAIN_ATTEMPTS {
-                        // The records of sessions often have no volume that outlives the node.
+                        // Session records are always worth waiting for, because they are often on a volume that is
+                        // deleted with the node.
                         let is_worth_waiting =
-                            failure.code == FailureCode::Unavailable || self.source == SinkSource::Sessions;
+                            failure.code == FailureCode::Unavailable || self.config.what == What::Sessions;
                         if !sender.has_unsent || !is_worth_waiting {
                             return;
                         }
@@ -179,25 +176,22 @@ impl SinkTask {
     async fn open_source(&self) -> Result<Arc<Mutex<dyn RowSource>>, Failure> {
         let config = Arc::clone(&self.config);
         let progress = Arc::clone(&self.progress);
-        let SinkParts { log, market, clock, .. } = self.parts.clone();
+        let SinkParts { log, session_log, market, clock, .. } = self.parts.clone();
         let newest = self.newest;
-        Ok(match self.source {
-            SinkSource::Sessions => {
+        Ok(match self.config.what {
+            What::Sessions => {
                 let message = "the node was started without sessions.path; restart it";
-                let log = self.session_log.clone().ok_or_else(|| Failure::new(FailureCode::Misconfigured, message))?;
+                let log = session_log.ok_or_else(|| Failure::new(FailureCode::Misconfigured, message))?;
                 Arc::new(Mutex::new(blocking(move || SessionRows::open(config, progress, log)).await?))
             }
-            SinkSource::Quotes | SinkSource::Trades | SinkSource::Fields => {
+            What::Quotes | What::Trades | What::Fields => {
                 let message = "the node was started without a tick log; restart it";
                 let log = log.ok_or_else(|| Failure::new(FailureCode::Misconfigured, message))?;
-                let rows = blocking(move || TickRows::open(config, progress, log, newest)).await?.with_time(self.time);
-                Arc::new(Mutex::new(if self.source == SinkSource::Fields { rows.of_fields() } else { rows }))
+                Arc::new(Mutex::new(blocking(move || TickRows::open(config, progress, log, newest)).await?))
             }
-            SinkSource::Latest => {
-                Arc::new(Mutex::new(SampledRows::new(LatestSampler, config, progress, market, clock)))
-            }
-            SinkSource::Bars(interval) => {
-                let sampler = BarSampler::new(interval, self.past.clone());
+            What::Latest => Arc::new(Mutex::new(SampledRows::new(LatestSampler, config, progress, market, clock))),
+            What::Bars(interval) => {
+                let sampler = BarSampler::new(interval, self.history.clone());
                 Arc::new(Mutex::new(SampledRows::new(sampler, config, progress, market, clock)))
             }
         })
@@ -219,12 +213,14 @@ impl SinkTask {
         let delivered = self.deliver(&mut sender.receiver, &batch, &mut delivery).await;
         sender.has_unsent = delivery.done() < batch.rows();
         sender.has_progress = delivery.done() > done_before;
-        // A broker knows rows and not batches, so the cursor can move past the rows that it has.
+        // A message broker confirms single rows, so the cursor can move past those that it has, even in the middle of a
+        // batch.
         let is_broker = matches!(self.config.destination, Destination::Broker { .. });
-        let is_split = is_broker && self.source.reads_tick_log() && sender.has_progress && !delivery.is_ahead();
-        // If all rows are refused, the next batch begins with them and has newer ones too. Latest values are always read again.
+        let is_split = is_broker && self.config.what.reads_tick_log() && sender.has_progress && !delivery.is_ahead();
+        // If all rows are refused, the next batch begins with them and has newer ones too. Latest values are always
+        // read again.
         let is_held = |failure: &Failure| failure.code != FailureCode::AllRowsRefused && !is_split;
-        let is_latest = self.source == SinkSource::Latest;
+        let is_latest = self.config.what == What::Latest;
         if batch.rows() > 0 && !is_latest && delivered.as_ref().is_err_and(is_held) {
             sender.held = Some((batch, delivery));
             return delivered.map(|()| true);
@@ -312,11 +308,9 @@ impl SinkTask {
                 let settings = settings.clone();
                 Ok(Receiver::Http(Box::new(blocking(move || HttpReceiver::new(&settings, &format)).await?)))
             }
-            Destination::Broker { connection, topic } => {
-                let connector = (self.parts.connect.0)(connection, &self.connection)?;
-                Ok(Receiver::Broker(
-                    BrokerReceiver::connect(&*connector, topic, &format, self.connection.sends_in_rounds).await?,
-                ))
+            Destination::Broker { connection, topic, sends_in_rounds } => {
+                let connector = (self.parts.connect.0)(connection)?;
+                Ok(Receiver::Broker(BrokerReceiver::connect(&*connector, topic, &format, *sends_in_rounds).await?))
             }
         }
     }
@@ -326,9 +320,9 @@ impl SinkTask {
         let Some(first) = rows.first() else { return };
         let now_us = self.parts.clock.now().unix_us;
         let lines: String = rows.iter().map(|row| refused::line(batch, &self.config.format, row, now_us)).collect();
-        let folder = self.session_log.as_ref().map(|log| log.folder.as_path());
-        let folder = folder.or_else(|| self.parts.log.as_ref().map(|log| log.folder()));
-        let place = match folder.map(|folder| RefusedFile::new(folder, &self.config.name)) {
+        let directory = self.parts.session_log.as_ref().map(|log| log.directory.as_path());
+        let directory = directory.or_else(|| self.parts.log.as_ref().map(|log| log.directory()));
+        let place = match directory.map(|directory| RefusedFile::new(directory, &self.config.name)) {
             None => "is dropped, because the node has no tick log".to_owned(),
             Some(file) => {
                 let path = file.path.display().to_string();

@@ -8,19 +8,27 @@ use serde_json::Value;
 use tempfile::TempDir;
 use tickwire_market::{Clock, Tick, TickRecorder as _};
 
-use super::{SinkConfig, batch::Batch, fixtures::quote, status::Progress};
+use super::{
+    SinkConfig,
+    batch::Batch,
+    fixtures::quote,
+    status::{Progress, SourceLog},
+};
 use crate::log::{TickLog, TickLogConfig};
 
-/// A tick log in a folder of its own.
+/// A tick log in a directory of its own.
 struct TestLog {
     log: TickLog,
-    _folder: TempDir,
+    _directory: TempDir,
 }
 
 impl TestLog {
     fn new() -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        Self { log: TickLog::open(TickLogConfig::new(folder.path()), Arc::default()).unwrap(), _folder: folder }
+        let directory = tempfile::tempdir().unwrap();
+        Self {
+            log: TickLog::open(TickLogConfig::new(directory.path()), Arc::default()).unwrap(),
+            _directory: directory,
+        }
     }
 
     async fn append(&self, ticks: Vec<Tick>) {
@@ -34,8 +42,7 @@ fn quotes(seqs: Range<u64>) -> Vec<Tick> {
 }
 
 fn progress(config: &SinkConfig, log: Option<&TickLog>) -> Arc<Progress> {
-    let logs = super::source::Logs { ticks: log.cloned(), sessions: None };
-    Arc::new(Progress::new(config, config.what.into(), logs, Clock::system()))
+    Arc::new(Progress::new(config, log.cloned().map(SourceLog::Ticks), Clock::system()))
 }
 
 fn rows(batch: &Batch) -> Vec<Value> {

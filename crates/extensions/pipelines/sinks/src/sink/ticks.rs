@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tickwire_market::{Tick, TickKind};
 
 use super::{
-    SinkConfig, SinkStart, What,
+    PointTime, SinkConfig, SinkStart, What,
     batch::{BATCH_BYTES, Batch, BatchBuilder, RowKey, RowSource},
     cursor::Cursor,
     delivery::SUSPECTS_MAX,
@@ -14,10 +14,7 @@ use super::{
     rows::{FieldRow, KeyedRow, TickRow},
     status::Progress,
 };
-use crate::{
-    PointTime,
-    log::{Gap, LogError, LogRead, LogReader, Position, TickLog, Unreadable},
-};
+use crate::log::{Gap, LogError, LogRead, LogReader, Position, TickLog, Unreadable};
 
 /// The size of a batch is checked after this many ticks.
 const STEP_TICKS: usize = 1_024;
@@ -25,21 +22,20 @@ const STEP_TICKS: usize = 1_024;
 /// A batch covers at most this many ticks, so that a sink for a few symbols also saves its cursor and can stop.
 const BATCH_TICKS: u64 = 1_000_000;
 
-/// After so many failed reads, blocks that the disk cannot read count as damaged. The pauses between them add up to about half a minute.
+/// After so many failed reads, blocks that the disk cannot read count as damaged. The pauses between them add up to
+/// about half a minute.
 pub(super) const READ_ATTEMPTS: u32 = 10;
 
 /// The part of the log that a sink has not sent yet.
 pub(super) struct TickRows {
     config: Arc<SinkConfig>,
     progress: Arc<Progress>,
-    time: PointTime,
-    /// Whether the rows are named fields, whatever the released setting says.
-    has_fields: bool,
     log: TickLog,
     reader: LogReader,
     position: LogPosition,
-    /// The few refused rows between the cursor and the reader. The next batch begins with them, however far away the next good row is.
-    /// While the sink catches up, it also has the buffers of the last batch.
+    /// The few refused rows between the cursor and the reader. The next batch begins with them, so that it has them
+    /// together with a good row, however far away that is. While the sink catches up, this also keeps the buffers of
+    /// the last batch.
     unconfirmed: BatchBuilder,
     /// The gaps before this position are counted.
     gaps_counted: Position,
@@ -57,15 +53,13 @@ impl TickRows {
     ) -> Result<Self, Failure> {
         let start = if config.start == SinkStart::Newest { newest } else { log.first() };
         let bounds = LogBounds { name: "tick log", id: log.id(), first: log.first(), end: log.end(), start };
-        let path = cursor_path(&log.cursors_folder(), &config.name);
+        let path = cursor_path(&log.cursors_directory(), &config.name);
         let position = LogPosition::open(path, &bounds, Arc::clone(&progress))?;
         log.unsent().set_position(&config.name, position.cursor().next);
 
         Ok(Self {
             reader: log.reader(position.cursor().next).with_all_ticks(),
             unconfirmed: BatchBuilder::default(),
-            time: PointTime::Accepted,
-            has_fields: false,
             gaps_counted: 0,
             read_failures: 0,
             config,
@@ -75,19 +69,13 @@ impl TickRows {
         })
     }
 
-    pub(super) fn with_time(self, time: PointTime) -> Self {
-        Self { time, ..self }
-    }
-
-    pub(super) fn of_fields(self) -> Self {
-        Self { has_fields: true, ..self }
-    }
-
     fn is_wanted(&self, tick: &Tick) -> bool {
-        let has_kind = || matches!(tick.kind, TickKind::Trade(_)) == (self.config.what == What::Trades);
-        tick.is_without_prices() == self.has_fields
-            && (self.has_fields || has_kind())
-            && self.config.includes(&tick.symbol, tick.is_copy())
+        let what = match tick.kind {
+            _ if tick.is_without_prices() => What::Fields,
+            TickKind::Quote { .. } => What::Quotes,
+            TickKind::Trade(_) => What::Trades,
+        };
+        what == self.config.what && self.config.includes(&tick.symbol, tick.is_copy())
     }
 
     fn append(&self, builder: &mut BatchBuilder, first: Position, ticks: &[Tick]) {
@@ -95,8 +83,8 @@ impl TickRows {
         for (position, tick) in (first..).zip(ticks).filter(|(_, tick)| self.is_wanted(tick)) {
             let run = self.log.run_of(position).unwrap_or_else(|| self.log.id());
             let key = RowKey { symbol: tick.symbol.clone(), run, position };
-            match self.time {
-                time if self.has_fields => {
+            match self.config.time {
+                time if self.config.what == What::Fields => {
                     let row = tick.logged_fields().map(|field| FieldRow { tick, field, time, serial: position });
                     row.into_iter().for_each(|row| builder.push(format, key.clone(), &row));
                 }
@@ -106,7 +94,8 @@ impl TickRows {
         }
     }
 
-    /// A part of the log is read again after a receiver has refused all rows.
+    /// Counts each missing tick only once, although a part of the log is read again after a receiver has refused all
+    /// rows.
     fn count_gap(&mut self, gap: Gap) {
         let uncounted = gap.end.saturating_sub(gap.start.max(self.gaps_counted));
         self.gaps_counted = self.gaps_counted.max(gap.end);
@@ -128,7 +117,7 @@ impl RowSource for TickRows {
             Unreadable::Skip
         });
         let log_end = self.log.end();
-        // A batch that was on its way must get the same rows again. Its size only counts if a reload has added symbols.
+        // A batch that was in flight must get the same rows again. Its size only counts if a reload has added symbols.
         let (until, bytes_max) = if batch_end > next { (batch_end, 2 * BATCH_BYTES) } else { (log_end, BATCH_BYTES) };
         let rows_max = builder.rows() + self.config.batch_rows;
         let mut ticks_read = 0;
@@ -143,7 +132,7 @@ impl RowSource for TickRows {
                 }
                 Ok(LogRead::Gap(gap)) => self.count_gap(gap),
                 Ok(LogRead::End) => break,
-                // The intact rows are sent, and the next batch meets the error.
+                // The intact rows are sent, and the next batch runs into the error again.
                 Err(_) if builder.rows() > 0 && batch_end == next => break,
                 Err(error) => {
                     self.read_failures = self.read_failures.saturating_add(1);
@@ -175,7 +164,7 @@ impl RowSource for TickRows {
 /// Moves the cursor of a sink that is not running to a time. Returns the number of ticks after it.
 pub(super) fn move_cursor(log: &TickLog, sink: &str, time_us: i64) -> Result<u64, LogError> {
     let next = log.position_at(time_us)?;
-    let path = cursor_path(&log.cursors_folder(), sink);
+    let path = cursor_path(&log.cursors_directory(), sink);
     Cursor::at(log.id(), next).save(&path).map_err(LogError::at(&path))?;
     log.unsent().set_position(sink, next);
     Ok(log.end() - next)

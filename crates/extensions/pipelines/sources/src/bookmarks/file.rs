@@ -1,4 +1,5 @@
-//! Keeps the bookmarks for a restart of all nodes. The file is not synced: without it, feeds only rely on their offsets.
+//! Keeps the bookmarks for a restart of all nodes. The file is not synced: without it, feeds only rely on their
+//! offsets.
 
 use std::{fs, io, path::PathBuf};
 

@@ -12,7 +12,7 @@ use tickwire_quotes::{
 use super::{Decoder, Fault, rename_lines, short, text_of, without_schema_id};
 use crate::Format;
 
-/// The number of records in which [`Decoder::doubts`] looks for a field.
+/// The number of records in which [`Decoder::warnings`] looks for a field.
 const SAMPLES_MAX: usize = 100;
 
 const GZIP_MAGIC: &[u8] = &[0x1f, 0x8b];
@@ -61,16 +61,16 @@ impl Decoder {
     }
 
     /// Warnings about the first records of a partition, about problems that reject no quote.
-    pub(crate) fn doubts(&self, records: &[Record]) -> Vec<String> {
+    pub(crate) fn warnings(&self, records: &[Record]) -> Vec<String> {
         let samples = &records[..records.len().min(SAMPLES_MAX)];
-        let mut doubts = self.unmatched_paths(samples);
+        let mut warnings = self.unmatched_paths(samples);
         let mut quotes = VecDeque::new();
         samples.iter().for_each(|record| drop(self.decode(record, &mut quotes)));
         if quotes.iter().any(|quote| quote.ts().is_none()) {
             let cure = "let the producer set `ts`, or the message broker a timestamp";
-            doubts.push(format!("feed reads quotes without a time, which can be shown again after a crash; {cure}"));
+            warnings.push(format!("feed reads quotes without a time, which can be shown again after a crash; {cure}"));
         }
-        doubts
+        warnings
     }
 
     fn unmatched_paths(&self, samples: &[Record]) -> Vec<String> {

@@ -221,10 +221,10 @@ fn fault_names_the_setting_that_may_be_wrong() {
 fn paths_that_match_nothing_and_quotes_without_a_time_are_reported() {
     let decoder = json(&[("bid", "data.b"), ("ask", "data.a"), ("id", "")]);
     let untimed = record(r#"{"symbol":"A","data":{"bp":1,"a":2}}"#);
-    let doubts = decoder.doubts(&[untimed]);
-    assert!(matches!(&doubts[..], [path, time] if path.contains("fields.bid") && time.contains("without a time")));
+    let warnings = decoder.warnings(&[untimed]);
+    assert!(matches!(&warnings[..], [path, time] if path.contains("fields.bid") && time.contains("without a time")));
     let timed = Record { timestamp_us: Some(TS), ..record(r#"{"symbol":"A","data":{"b":1,"a":2}}"#) };
-    assert_eq!(decoder.doubts(&[timed]), [""; 0]);
+    assert_eq!(decoder.warnings(&[timed]), [""; 0]);
 }
 
 #[test]

@@ -12,11 +12,11 @@ use crate::SourceState;
 /// The time for the readers to open their partitions again.
 const TIMEOUT: Duration = Duration::from_secs(15);
 
-/// An order for the reader of a partition.
+/// Tells the reader of a partition to continue elsewhere.
 #[derive(Debug)]
 pub(crate) struct Rewind {
     pub(crate) start: Start,
-    /// Learns whether the partition has offsets, and so has moved.
+    /// Receives whether the reader has moved, which needs a partition with offsets.
     pub(crate) answer: Option<oneshot::Sender<bool>>,
 }
 

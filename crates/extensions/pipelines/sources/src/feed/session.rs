@@ -19,7 +19,7 @@ use crate::{
     partition::{End, PartitionReader},
 };
 
-/// How often the broker is asked for new partitions.
+/// How often the message broker is asked for new partitions.
 const LIST_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The same while a topic or a partition fails.
@@ -42,7 +42,8 @@ pub(super) struct Session<'a> {
     connection: Arc<dyn Connection>,
     /// The topics that this node announces.
     topics: BTreeSet<u64>,
-    /// The tokens that stop the readers, by the hashes of their partitions. A reader that waits for a declined partition keeps its token.
+    /// The tokens that stop the readers, by the hashes of their partitions. A reader that waits for a declined
+    /// partition keeps its token.
     reading: BTreeMap<u64, CancellationToken>,
     readers: JoinSet<()>,
 }
@@ -53,7 +54,7 @@ struct Claim {
     partition: u64,
 }
 
-/// This node leaves a partition to the others until this is dropped.
+/// This node declines a partition, so that another node reads it, until this is dropped.
 struct Refusal {
     feed: Arc<Feed>,
     partition: u64,
@@ -64,7 +65,8 @@ impl<'a> Session<'a> {
         Self { feed, connection, topics: BTreeSet::new(), reading: BTreeMap::new(), readers: JoinSet::new() }
     }
 
-    /// Reads until the feed is stopped or the connection fails. Then the readers finish, and other nodes take the partitions.
+    /// Reads until the feed is stopped or the connection fails. Then the readers finish, and other nodes take the
+    /// partitions.
     pub(super) async fn run(
         mut self,
         known: &mut KnownPartitions,
@@ -112,7 +114,7 @@ impl<'a> Session<'a> {
         self.topics = topics;
         let mut own = BTreeMap::new();
         for of_topic in listed.chunk_by(|left, right| left.key.topic == right.key.topic) {
-            let is_own = assignment.share_of(&view, of_topic[0].key.topic);
+            let is_own = assignment.assigned_here(&view, of_topic[0].key.topic);
             own.extend(of_topic.iter().filter(|listed| is_own(&listed.key)).map(|listed| (listed.key.hash, listed)));
         }
         let claimed: Vec<_> = own.values().filter(|listed| assignment.claim(&view, &listed.key)).collect();
@@ -257,8 +259,9 @@ async fn list_topic(
     Ok(partitions)
 }
 
-/// Leaves out the partitions that were added while no node of the group ran. A new group commits its last partition first, so these are the ones
-/// after the last partition with a commit. A topic that was created again has only new ones.
+/// Leaves out the partitions that were added while no node of the group ran. A new group commits its last partition
+/// first, so these are the ones after the last partition with a commit. A topic that was created again has only new
+/// ones.
 async fn original_partitions<'a>(
     feed: &Feed,
     connection: &dyn Connection,
@@ -272,7 +275,7 @@ async fn original_partitions<'a>(
     if feed.config.start != Start::Newest || connection.committed(last, group).await?.is_some() {
         return Ok(partitions);
     }
-    // Another node may begin at this moment, so the last partition is asked last.
+    // Another node may be starting right now, and commits the last partition first. So that one is checked last.
     let mut count = 0;
     for (partition, number) in partitions.iter().zip(1..) {
         if connection.committed(partition, group).await?.is_some() {
@@ -283,7 +286,7 @@ async fn original_partitions<'a>(
         commit_start(connection, last, group, Start::Newest).await?;
         return Ok(partitions);
     }
-    // In this order, no other node takes one of them for an original partition.
+    // Committing in ascending order keeps other nodes from mistaking an added partition for an original one.
     for added in &partitions[count..] {
         commit_start(connection, added, group, Start::Oldest).await?;
     }

@@ -1,4 +1,5 @@
-//! Offers the quotes of a batch until each one is accepted, late, or a dead letter. Nothing more is read in this time.
+//! Offers the quotes of a batch to the market until each one is accepted, late, or a dead letter. Nothing more is read
+//! in the meantime.
 
 use std::{
     collections::{BTreeMap, VecDeque, btree_map::Entry},
@@ -21,7 +22,7 @@ use crate::{
 /// The pauses before refused quotes are offered again.
 const BUSY_PAUSES: Backoff = Backoff { first: Duration::from_millis(2), cap: Duration::from_millis(100) };
 
-/// The records in hand.
+/// The records that are being offered.
 #[derive(Debug, Default)]
 struct Work {
     span: Span,
@@ -137,11 +138,11 @@ impl Reading<'_> {
     }
 }
 
-/// Late quotes are in the tick log. `market.listed` is a filter for topics with more symbols than a cluster wants. A valid book record is
-/// of no use later, because only the next snapshot repairs its book.
+/// Whether a rejection makes the record a dead letter. Late quotes do not, because the tick log has them. Unknown
+/// symbols do not, because `market.listed` is how operators filter a topic. Nor do refused book records, because only
+/// the next snapshot can repair their book.
 fn is_bad(rejection: &Rejection) -> bool {
-    let is_valid =
-        matches!(rejection.code(), "unknown_symbol" | "book_gap" | "book_taken" | "books_full" | "books_unsupported");
+    let is_valid = matches!(rejection.code(), "unknown_symbol" | "book_gap" | "book_taken" | "books_full");
     !is_overtaken(rejection) && !is_valid
 }
 

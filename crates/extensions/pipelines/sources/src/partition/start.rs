@@ -1,4 +1,5 @@
-//! Decides where a reader starts: at the committed offset, unless an operator has moved it or the partition has other records than before.
+//! Decides where a reader starts: at the committed offset, unless an operator has moved it or the partition has other
+//! records than before.
 
 use std::time::Duration;
 
@@ -11,10 +12,12 @@ use crate::{bookmarks::Bookmark, feed::rewind::Rewind};
 /// The longest wait for the record of a bookmark. Compaction can have removed it.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// If no bookmark shows where the new records begin, this many are read again. The old ones among them count as repeats.
+/// If no bookmark shows where the new records begin, this many are read again. The old ones among them count as
+/// duplicates.
 const LOOK_BACK: u64 = 100_000;
 
-/// The shortest time between two resets that a reader follows. The other side of a split cluster also commits lower offsets.
+/// The shortest time between two resets that a reader follows. In a network partition, a reader on the other side also
+/// commits lower offsets.
 const RESET_INTERVAL: Duration = Duration::from_mins(1);
 
 impl PartitionReader {
@@ -46,7 +49,7 @@ impl PartitionReader {
         self.connection.open(&self.partition, &self.feed.config.group, start).await
     }
 
-    /// Also returns the committed offset, as the next two do.
+    /// Opens the partition at its committed offset. Like `move_to` and `resume`, it also returns that offset.
     pub(super) async fn open_at_commit(&self) -> Result<(OpenPartition, Option<u64>), BrokerError> {
         let committed = self.connection.committed(&self.partition, &self.feed.config.group).await?;
         Ok((self.open_at(committed.map_or(self.start, Start::Offset)).await?, committed))
@@ -104,7 +107,8 @@ impl PartitionReader {
         }
     }
 
-    /// Whether a tool of Kafka has set the group's offset back since the last commit. The reader then gets the order to continue there.
+    /// Whether a tool of Kafka has set the group's offset back since the last commit. The reader then gets the order to
+    /// continue there.
     pub(super) async fn follows_reset(&self) -> Result<bool, BrokerError> {
         let config = &self.feed.config;
         let can_be_reset = config.connection.kind == BrokerKind::Kafka;

@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use futures_util::{FutureExt as _, Stream, TryStreamExt as _, stream};
-use krafka::admin::{OffsetSpec, TopicPartition};
-use krafka::consumer::{AutoOffsetReset, Consumer, IsolationLevel};
-use krafka::{ConsumerRecord, Kafka};
-use tokio::runtime::Handle;
-use tokio::sync::watch;
+use krafka::{
+    ConsumerRecord, Kafka,
+    admin::{OffsetSpec, TopicPartition},
+    consumer::{AutoOffsetReset, Consumer, IsolationLevel},
+};
+use tokio::{runtime::Handle, sync::watch};
 
 use super::{REQUEST_TIMEOUT, classify, id_of, list_offset, place_of};
 use crate::{BrokerError, ErrorKind, Partition, Record, Start};
@@ -15,12 +16,14 @@ use crate::{BrokerError, ErrorKind, Partition, Record, Start};
 /// The size of one fetch, before decompression. A larger batch of a producer still arrives whole.
 const FETCH_BYTES_MIN: usize = 4 << 10;
 const FETCH_BYTES_MAX: usize = 512 << 10;
-/// The memory that the records of a fetch should take. The library unpacks them all at once, and they can grow a hundredfold.
+/// The memory that the records of a fetch should take. The library decompresses them all at once, and they can grow a
+/// hundredfold.
 const UNPACKED_BYTES: usize = 2 << 20;
-/// How long the broker holds a fetch of a quiet partition.
+/// How long the message broker holds a fetch of a quiet partition.
 const FETCH_WAIT: Duration = Duration::from_secs(1);
 
-/// The offsets after the last record that hold no record: markers of transactions, and aborted records. They must not count as lag.
+/// The offsets after the last record that hold no record: markers of transactions, and aborted records. They must not
+/// count as lag.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Skipped {
     from: u64,
@@ -28,7 +31,7 @@ pub(super) struct Skipped {
 }
 
 impl Skipped {
-    /// Moves an offset behind the skipped ones.
+    /// Advances an offset past the skipped ones.
     pub(super) fn pass(self, next: u64) -> u64 {
         if (self.from..self.to).contains(&next) { self.to } else { next }
     }
@@ -71,7 +74,7 @@ impl Fetcher {
         self.consumer.seek(&self.place.topic, self.place.partition, self.next.cast_signed()).await.map_err(classify)
     }
 
-    /// A consumer has a fixed size of fetches, so it is replaced. The socket stays.
+    /// The fetch size of a consumer is fixed, so this replaces the consumer. The socket stays open.
     async fn resize(&mut self, fetch_bytes: usize) -> Result<(), BrokerError> {
         if std::mem::replace(&mut self.fetch_bytes, fetch_bytes) == fetch_bytes {
             return Ok(());
@@ -118,7 +121,8 @@ impl Fetcher {
         fetches.try_flatten()
     }
 
-    /// The library continues at the old offset in a topic that was created again. Its cache has the id with which it has fetched.
+    /// Fails if the topic was deleted and created again, in which case the library would continue at the old offset.
+    /// Its metadata cache has the id of the topic that it has fetched.
     async fn check_same_topic(&self) -> Result<(), BrokerError> {
         let cached = self.consumer.fetch_metadata(Some(&self.place.topic)).await.map_err(classify)?;
         let mut ids = cached.topics.iter().filter_map(|topic| id_of(topic.topic_id));
@@ -160,7 +164,8 @@ async fn consumer(kafka: &Kafka, fetch_bytes: usize) -> Result<Consumer, BrokerE
     let builder = kafka.consumer_without_group().max_poll_records(-1).max_buffered_records(0);
     let builder =
         builder.max_partition_fetch_bytes(fetch_bytes.try_into().unwrap_or(i32::MAX)).fetch_max_wait(FETCH_WAIT);
-    // If the offset is removed during reading, the reader fails. The caller opens the partition again, and sees the gap.
+    // If the offset is removed during reading, the reader fails. The caller opens the partition again, and sees the
+    // gap.
     let builder = builder.isolation_level(IsolationLevel::ReadCommitted).auto_offset_reset(AutoOffsetReset::None);
     builder.enable_auto_commit(false).metrics_push(false).build().await.map_err(classify)
 }

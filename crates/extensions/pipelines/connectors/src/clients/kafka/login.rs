@@ -3,18 +3,19 @@
 use std::path::PathBuf;
 
 use krafka::auth::{AuthConfig, ClientCredentials, OAuthBearerToken, OidcTokenProvider, TlsConfig};
+use tickwire_trust::ClientTls;
 
 use super::{REQUEST_TIMEOUT, classify};
-use crate::{BrokerError, ConnectionSettings, Mechanism, OAuth, TlsSettings, TokenSource, clients::files};
+use crate::{BrokerError, ConnectionSettings, Mechanism, OAuth, TokenSource, clients::files};
 
 /// The contents of the files that a login uses. `None` for one that cannot be read.
-pub(super) async fn secrets(settings: &ConnectionSettings, oauth: Option<&OAuth>) -> Vec<Option<Vec<u8>>> {
+pub(super) async fn secrets(settings: &ConnectionSettings) -> Vec<Option<Vec<u8>>> {
     let mut paths: Vec<&PathBuf> = settings.credentials.iter().map(|it| &it.password_file).collect();
-    if let Some(TlsSettings { ca, client }) = &settings.tls {
+    if let Some(ClientTls { ca, identity: client }) = &settings.tls {
         paths.extend(ca);
         paths.extend(client.as_ref().map(|client| &client.cert));
     }
-    if let Some(OAuth { tokens: TokenSource::File(file), .. }) = oauth {
+    if let Some(OAuth { tokens: TokenSource::File(file), .. }) = &settings.oauth {
         paths.push(file);
     }
     let mut contents = Vec::new();
@@ -24,8 +25,8 @@ pub(super) async fn secrets(settings: &ConnectionSettings, oauth: Option<&OAuth>
     contents
 }
 
-pub(super) async fn security(settings: &ConnectionSettings, oauth: Option<&OAuth>) -> Result<AuthConfig, BrokerError> {
-    let login = match (oauth, &settings.credentials) {
+pub(super) async fn security(settings: &ConnectionSettings) -> Result<AuthConfig, BrokerError> {
+    let login = match (&settings.oauth, &settings.credentials) {
         (Some(oauth), _) => with_tokens(settings, oauth).await?,
         (None, None) => AuthConfig::plaintext(),
         (None, Some(credentials)) => {
@@ -37,7 +38,7 @@ pub(super) async fn security(settings: &ConnectionSettings, oauth: Option<&OAuth
             }
         }
     };
-    let Some(TlsSettings { ca, client }) = &settings.tls else { return Ok(login) };
+    let Some(ClientTls { ca, identity: client }) = &settings.tls else { return Ok(login) };
     let mut tls = match ca {
         Some(ca) => TlsConfig::new().with_ca_cert_pem(files::read(ca).await?),
         None => TlsConfig::new().with_native_roots(),

@@ -5,8 +5,7 @@ use std::path::Path;
 use async_nats::{Auth, AuthError};
 use nkeys::KeyPair;
 
-use crate::BrokerError;
-use crate::clients::files;
+use crate::{BrokerError, clients::files};
 
 pub(super) struct Creds {
     jwt: String,

@@ -20,18 +20,19 @@ use crate::{
     clients::routing::{key_of, may_end_in_suffix},
 };
 
-/// The number of messages that the broker sends ahead of their acknowledgement.
+/// The number of messages that the message broker sends ahead of their acknowledgement.
 const IN_FLIGHT_MAX: u16 = 1_000;
 /// In a stream, an acknowledgement only makes room for more messages.
 const STREAM_ACK_EVERY: u64 = 250;
-/// The time that the broker gets to take back the messages of a consumer that has left.
+/// The time that the message broker gets to take back the messages of a consumer that has left.
 const REQUEUE_TIME: Duration = Duration::from_millis(250);
 /// How often a reader waits that long for another consumer to leave.
 const WAITS_MAX: usize = 20;
 /// The argument with the start of a consumer, and the header with the offset of a message.
 const STREAM_OFFSET: &str = "x-stream-offset";
 
-/// AMQP cannot ask for the type of a queue. But only a stream accepts a consumer with an offset. Other queues close the channel.
+/// AMQP cannot ask for the type of a queue. But only a stream accepts a consumer with an offset. Other queues close the
+/// channel.
 pub(super) async fn is_stream(channel: &Channel, queue: &str) -> Result<bool, BrokerError> {
     match subscribe(channel, name(queue)?, starting_at(Start::Newest), 1).await {
         Ok(_) => Ok(true),
@@ -46,14 +47,16 @@ pub(super) struct QueueConsumer {
     queue: ShortString,
     /// The newest consumer. It lives until the channel is closed.
     consumer: Mutex<Consumer>,
-    /// The last acknowledged message. The broker closes a channel that acknowledges one twice.
+    /// The last acknowledged message. The message broker closes a channel that acknowledges one twice.
     acknowledged: watch::Sender<u64>,
 }
 
-/// How many messages the broker sends ahead. A quorum queue drops a message after some deliveries, so a reader that is blocked must hold few.
+/// How many messages the message broker sends ahead. A quorum queue drops a message after a number of deliveries, so a
+/// reader that may be blocked must take few at first.
 struct Window {
     size: u16,
-    /// The last message of a cancelled consumer. The next one starts when that is done, because the messages of two would return in any order.
+    /// The last message of a cancelled consumer. The next consumer starts when it is acknowledged, because the messages
+    /// of two consumers would be requeued in any order.
     grows_after: Option<u64>,
 }
 
@@ -88,7 +91,8 @@ impl QueueConsumer {
         }
         let mut consumer = self.consumer.lock().clone();
         let Some(delivery) = consumer.try_next().await? else { return Ok(None) };
-        // With a full window, no further message is on its way. The cancellation is queued before any later acknowledgement.
+        // With a full window, no further message is on its way. The cancellation is queued before any later
+        // acknowledgement.
         if window.size < IN_FLIGHT_MAX && delivery.delivery_tag >= *self.acknowledged.borrow() + u64::from(window.size)
         {
             Box::pin(self.channel.basic_cancel(consumer.tag(), BasicCancelOptions::default())).await?;
@@ -109,12 +113,14 @@ impl QueueConsumer {
 
 impl Drop for QueueConsumer {
     fn drop(&mut self) {
-        // The library would cancel the consumer first. A quorum queue would then get its newest messages back before the older ones.
+        // The library would cancel the consumer first, and a quorum queue would then requeue its newest messages before
+        // the older ones.
         self.channel.close(REPLY_SUCCESS, "OK".into()).now_or_never();
     }
 }
 
-/// The unacknowledged messages of the former consumer must be back in the queue. Otherwise they would arrive after newer ones.
+/// The unacknowledged messages of the former consumer must be back in the queue. Otherwise they would arrive after
+/// newer ones.
 async fn wait_until_unused(channel: &Channel, queue: &str) -> Result<(), BrokerError> {
     for _ in 0..WAITS_MAX {
         let is_unused = describe(channel, queue).await?.consumer_count() == 0;
@@ -218,7 +224,8 @@ fn incoming(offset: u64, delivery: Delivery) -> Record {
     }
 }
 
-/// The broker's interceptor writes the seconds to the timestamp, unless the producer has set one, and the milliseconds to a header.
+/// RabbitMQ's interceptor writes the milliseconds to a header, and the seconds to the timestamp unless the producer has
+/// set one.
 fn time_of(properties: &BasicProperties) -> Option<i64> {
     let coarse = properties.timestamp().and_then(microseconds);
     let fine = number_in(properties, "timestamp_in_ms").and_then(|millis| microseconds(millis.try_into().ok()?));

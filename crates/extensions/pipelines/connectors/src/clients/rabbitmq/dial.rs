@@ -5,11 +5,11 @@ use lapin::{
     tcp::{AMQPUriTcpExt as _, RustlsConnector},
     uri::{AMQPUri, AMQPUserInfo},
 };
-use tickwire_trust::BadAuthority;
+use tickwire_trust::{BadAuthority, ClientTls};
 
 use super::classify;
 use crate::{
-    BrokerError, CALL_TIMEOUT, ConnectionSettings, ErrorKind, TlsSettings,
+    BrokerError, CALL_TIMEOUT, ConnectionSettings, ErrorKind,
     clients::{CLIENT_NAME, files},
 };
 
@@ -64,9 +64,9 @@ async fn dial_server(uri: AMQPUri, tls: Option<RustlsConnector>) -> lapin::Resul
     .await
 }
 
-/// The library's own setup would trust the authorities of the system in addition to `ca`.
-async fn tls_connector(tls: &TlsSettings) -> Result<RustlsConnector, BrokerError> {
-    let files = tls.files();
+/// The library's own setup would trust the certificate authorities of the system in addition to `ca`.
+async fn tls_connector(tls: &ClientTls) -> Result<RustlsConnector, BrokerError> {
+    let files = tls.clone();
     let config = tokio::task::spawn_blocking(move || {
         let contents = files.read()?;
         contents.config(contents.authorities(BadAuthority::Skip)?)

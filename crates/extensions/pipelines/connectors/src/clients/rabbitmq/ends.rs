@@ -1,11 +1,10 @@
-//! Finds the oldest and the newest offsets of a stream. AMQP has no request for them, so a short-lived consumer reads one message.
+//! Finds the oldest and the newest offsets of a stream. AMQP has no request for them, so a short-lived consumer reads
+//! one message.
 
-use std::sync::Arc;
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use futures_util::{Stream, TryStreamExt as _};
-use lapin::Connection;
-use lapin::types::AMQPValue;
+use lapin::{Connection, types::AMQPValue};
 
 use super::{classify, consume};
 use crate::{BrokerError, ErrorKind, Record};
@@ -23,18 +22,20 @@ pub(super) struct StreamEnds {
 }
 
 impl StreamEnds {
-    /// The first offset of the newest chunk: the messages that the broker has written together. `None` if the stream seems empty.
+    /// The first offset of the newest chunk: the messages that the message broker has written together. `None` if the
+    /// stream seems empty.
     pub(super) async fn last_chunk(&self) -> Result<Option<u64>, BrokerError> {
         self.offset_at("last").await
     }
 
-    /// An offset, or the start of the newest chunk if the stream ends before it. The broker would skip all messages up to that offset.
+    /// Returns the offset, or the start of the newest chunk if the stream ends before that offset. RabbitMQ would
+    /// otherwise skip all new messages up to it.
     pub(super) async fn within(&self, offset: u64) -> Result<u64, BrokerError> {
         let Some(before) = offset.checked_sub(1) else { return Ok(0) };
         let last_chunk = self.last_chunk().await?;
         let exists = last_chunk >= Some(before)
             || self.peek(AMQPValue::LongLongInt(before.cast_signed()), MISSING_AFTER).await? >= Some(before);
-        // Silence proves no loss, because the broker may only be slow.
+        // Silence does not prove that messages are lost, because the message broker may only be slow.
         let silent = || {
             BrokerError::new(ErrorKind::Unavailable, format!("the stream {:?} is empty or does not answer", self.queue))
         };

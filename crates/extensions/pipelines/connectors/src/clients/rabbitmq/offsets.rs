@@ -1,18 +1,21 @@
 //! Keeps the committed offsets of a stream in a second, small stream. AMQP has no other place for them.
 
-use std::hash::{BuildHasher as _, RandomState};
-use std::pin::pin;
+use std::{
+    hash::{BuildHasher as _, RandomState},
+    pin::pin,
+};
 
 use futures_util::TryStreamExt as _;
-use lapin::Channel;
-use lapin::options::QueueDeclareOptions;
-use lapin::types::{AMQPValue, FieldTable};
+use lapin::{
+    Channel,
+    options::QueueDeclareOptions,
+    types::{AMQPValue, FieldTable},
+};
 
-use super::publish::Publisher;
-use super::{Destination, classify, consume, name};
+use super::{Destination, classify, consume, name, publish::Publisher};
 use crate::{BrokerError, ErrorKind, OutgoingRecord, Partition, Start};
 
-/// The broker removes whole segments. Two of this size hold some hundred commits, which are read in a moment.
+/// The message broker removes whole segments. Two of this size hold some hundred commits, which are read in a moment.
 const SEGMENT_BYTES: i64 = 50_000;
 
 /// Where a group continues.
@@ -20,7 +23,8 @@ const SEGMENT_BYTES: i64 = 50_000;
 pub(super) enum Position {
     /// A commit.
     Offset(u64),
-    /// When the group began to wait for its first message, in microseconds since 1970. A consumer learns offsets only from messages.
+    /// When the group began to wait for its first message, in microseconds since 1970. A consumer learns offsets only
+    /// from messages.
     Time(i64),
 }
 
@@ -73,7 +77,8 @@ impl OffsetLog {
                 last = Position::parse(&record.value).or(last);
                 continue;
             }
-            // Otherwise the markers of a reader that fails for hours would push it out of the stream.
+            // The position is written again, because the markers of a reader that fails for hours would push it out of
+            // the stream.
             if let Some(position) = last {
                 self.append(position).await?;
             }

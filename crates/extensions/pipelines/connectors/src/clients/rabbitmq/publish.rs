@@ -1,17 +1,18 @@
 //! Sends persistent messages, and waits for their confirmations.
 
-use lapin::options::{BasicPublishOptions, ConfirmSelectOptions};
-use lapin::types::{AMQPValue, FieldTable, ShortString};
-use lapin::{BasicProperties, Channel, Confirmation, PublisherConfirm};
+use lapin::{
+    BasicProperties, Channel, Confirmation, PublisherConfirm,
+    options::{BasicPublishOptions, ConfirmSelectOptions},
+    types::{AMQPValue, FieldTable, ShortString},
+};
 
 use super::{Destination, classify, is_failed_precondition, name};
-use crate::clients::routing::with_key;
-use crate::{BrokerError, ErrorKind, OutgoingRecord};
+use crate::{BrokerError, ErrorKind, OutgoingRecord, clients::routing::with_key};
 
-/// The delivery mode of messages that survive a restart of the broker.
+/// The delivery mode of messages that survive a restart of the message broker.
 const PERSISTENT: u8 = 2;
 
-/// A channel whose messages the broker confirms.
+/// A channel whose messages the message broker confirms.
 pub(super) struct Publisher {
     channel: Channel,
 }
@@ -27,7 +28,8 @@ impl Publisher {
         self.send_at_once(to, true, records, &mut vec![false; records.len()]).await
     }
 
-    /// An exchange may have bindings for only some symbols. But a row for a missing queue would be lost.
+    /// Like `send`, but an exchange may drop rows, because it may have bindings for only some symbols. A missing queue
+    /// is still an error.
     pub(super) async fn send_rows(
         &self,
         to: Destination<'_>,
@@ -55,7 +57,7 @@ impl Publisher {
                 }
             }
         }
-        // If the broker has closed the channel, the confirmations have its reason.
+        // If the message broker has closed the channel, the confirmations have its reason.
         for (index, confirmation) in confirmations.into_iter().enumerate() {
             match confirmation.await.map_err(send_failure)? {
                 Confirmation::Ack(None) => confirmed[index] = true,
@@ -118,7 +120,7 @@ fn short(text: String) -> Result<ShortString, BrokerError> {
     })
 }
 
-/// The broker reports a message that is too large as a failed precondition.
+/// The message broker reports a message that is too large as a failed precondition.
 fn send_failure(error: lapin::Error) -> BrokerError {
     if is_failed_precondition(&error) { BrokerError::new(ErrorKind::Refused, error) } else { classify(error) }
 }

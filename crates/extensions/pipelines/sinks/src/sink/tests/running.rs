@@ -1,4 +1,4 @@
-//! Whole sinks with a broker in memory: failures, reloads and drains.
+//! Whole sinks with a message broker in memory: failures, reloads and drains.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use tickwire_market::PublisherMark;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{sampled::TestMarket, *};
-use crate::sink::{Connect, SinkParts, SinkState, SinkStatus, Sinks, What, fixtures::config};
+use crate::sink::{BarOrigin, Connect, SinkParts, SinkState, SinkStatus, Sinks, What, fixtures::config};
 
 const PATIENCE: Duration = Duration::from_mins(1);
 
@@ -28,8 +28,10 @@ impl Node {
         let connector: Arc<dyn Connector> = Arc::new(broker.clone());
         let parts = SinkParts {
             log: Some(log.log.clone()),
+            session_log: None,
+            bar_origin: BarOrigin::default(),
             market: Arc::<TestMarket>::default(),
-            connect: Connect(Arc::new(move |_, _| Ok(Arc::clone(&connector)))),
+            connect: Connect(Arc::new(move |_| Ok(Arc::clone(&connector)))),
             clock: Clock::system(),
         };
         Self { log, broker, sinks: Sinks::new(parts, TaskTracker::new(), CancellationToken::new()) }
@@ -86,7 +88,7 @@ async fn lone_refused_row_waits_until_a_good_one_shows_that_the_schema_works() {
     node.log.append(vec![quote("A", 1), too_long(2), quote("A", 3)]).await;
     let done = node.until(|status| status.lag_ticks == Some(0)).await;
     assert_eq!((done.state, done.refused, node.received()), (SinkState::Ok, 2, vec![1, 3]));
-    let file = std::fs::read_to_string(node.log.log.folder().join("refused/a.ndjson")).unwrap();
+    let file = std::fs::read_to_string(node.log.log.directory().join("refused/a.ndjson")).unwrap();
     let row_of = |line| serde_json::from_str(serde_json::from_str::<Value>(line).unwrap()["row"].as_str().unwrap());
     assert_eq!(column(&file.lines().map(|line| row_of(line).unwrap()).collect::<Vec<_>>(), "seq"), [0, 2]);
 }

@@ -12,7 +12,7 @@ use tickwire_pubsub::Stamp;
 use super::*;
 use crate::sink::{
     MarketValues, What,
-    bar_backlog::BarPast,
+    bar_backlog::BarHistory,
     bars::BarSampler,
     batch::RowSource,
     fixtures::{EPOCH, config, number},
@@ -42,6 +42,7 @@ impl MarketValues for TestMarket {
             stamp: Stamp { epoch: EPOCH, seq: *self.values.lock().get(symbol.as_str())? },
             status: Status { state: State::Ok, since_us: 0 },
             age: Duration::from_secs(2),
+            halt: None,
         })
     }
 
@@ -83,7 +84,7 @@ impl Sampled {
     }
 
     fn of_bars() -> Self {
-        Self::new(BarSampler::new(Interval::Minute, BarPast::default()), config(What::Bars(Interval::Minute)))
+        Self::new(BarSampler::new(Interval::Minute, BarHistory::default()), config(What::Bars(Interval::Minute)))
     }
 
     fn send(&mut self) -> Vec<Value> {

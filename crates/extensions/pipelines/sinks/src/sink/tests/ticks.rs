@@ -96,7 +96,7 @@ async fn start_applies_only_without_a_cursor() {
 async fn unusable_cursor_is_reported_and_loses_nothing() {
     let log = TestLog::new();
     let config = SinkConfig { start: SinkStart::Newest, ..config(What::Quotes) };
-    let path = log.log.cursors_folder().join("a.cursor");
+    let path = log.log.cursors_directory().join("a.cursor");
     log.append(quotes(0..2)).await;
     let cases = [
         (None, "is damaged"),
@@ -118,7 +118,7 @@ async fn sink_continues_if_it_cannot_write_its_cursor_but_does_not_guess_an_unre
     let log = TestLog::new();
     let config = config(What::Quotes);
     let (mut source, progress) = open(&log.log, &config);
-    let path = log.log.cursors_folder().join("a.cursor");
+    let path = log.log.cursors_directory().join("a.cursor");
     std::fs::remove_file(&path).unwrap();
     std::fs::create_dir(&path).unwrap();
     log.append(quotes(0..2)).await;
@@ -146,7 +146,7 @@ async fn batches_of_a_backlog_share_one_buffer() {
 async fn lasting_read_error_of_the_disk_becomes_a_counted_gap() {
     let log = TestLog::new();
     log.append(quotes(0..3)).await;
-    let segment = log.log.folder().join(format!("{:020}.ticks", 0));
+    let segment = log.log.directory().join(format!("{:020}.ticks", 0));
     std::fs::remove_file(&segment).unwrap();
     // No process has memory at address 0, so reading the start of this file fails with EIO.
     std::os::unix::fs::symlink("/proc/self/mem", &segment).unwrap();

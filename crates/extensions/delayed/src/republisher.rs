@@ -10,12 +10,10 @@ use std::{
 
 use metrics::counter;
 use parking_lot::Mutex;
+use tickwire_delay_rules::{DelayQueue, DelayReader, DelayedTick, Losses};
 use tickwire_market::{Market, Rejected, is_overtaken};
 use tickwire_runtime::telemetry;
-use tickwire_sinks::{
-    DelayQueue, DelayReader, DelayedTick, Losses,
-    log::{Position, TickLog},
-};
+use tickwire_sinks::log::{Position, TickLog};
 use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 
@@ -36,7 +34,8 @@ const LATE: Duration = Duration::from_secs(10);
 /// How long the health check shows a loss or an error.
 const PROBLEM_SHOWN: Duration = Duration::from_mins(1);
 
-/// A log with holes is overloaded or full, and the checkpoints of a whole market would make further ones.
+/// The longest time between two repairs. A log with holes is overloaded or full, and the checkpoints of all symbols
+/// would cause further holes.
 const REPAIR_INTERVAL_MAX: Duration = Duration::from_mins(1);
 
 /// Lets the holes of an interval share one repair.
@@ -58,7 +57,7 @@ impl Repairs {
 }
 
 #[derive(Debug)]
-pub(super) struct Repeater {
+pub(super) struct Republisher {
     pub(super) log: TickLog,
     pub(super) delay: Duration,
     /// How far this node's clock is ahead of the one that has accepted the ticks.
@@ -72,7 +71,7 @@ pub(super) struct Repeater {
     ended: CancellationToken,
 }
 
-impl Repeater {
+impl Republisher {
     pub(super) fn new(log: &TickLog, reader: DelayReader, lead_us: u64) -> Self {
         Self {
             log: log.clone(),
@@ -95,7 +94,8 @@ impl Repeater {
             .or_else(|| (late >= LATE).then(|| format!("ticks are {} s late", late.as_secs())))
     }
 
-    /// Returns `false` if its loop was started before. A node can inherit a log before it starts the others.
+    /// Returns `false` if its loop was started before. That happens if the node inherits a log before it has started
+    /// its own republishers.
     pub(super) fn begin(&self) -> bool {
         !self.has_begun.swap(true, Ordering::Relaxed)
     }
@@ -169,7 +169,7 @@ impl Repeater {
         if self.repairs.lock().is_due(has_reached_hole, self.delay.min(REPAIR_INTERVAL_MAX)) {
             let copies = self.queue.lock().symbols();
             logs.mark_gaps(copies).await;
-            // The hole can have had the only ticks of a symbol.
+            // The hole may have contained the only ticks of a symbol, so all symbols need a checkpoint.
             logs.core.market.request_all_checkpoints();
         }
         self.queue.lock().limit_symbols(logs.core.market.config().symbols_max);
@@ -204,7 +204,8 @@ impl Repeater {
         let to_repeat: Vec<_> = to_repeat.into_iter().map(|it| tick_of(it).position).collect();
         self.queue.lock().confirm(last, &to_repeat);
 
-        // A later trading status or value of a field replaces an overtaken one, and a copy asks for a new checkpoint.
+        // Some rejections are no loss. A later trading status or field value replaces an overtaken one, and a copy asks
+        // for a new checkpoint by itself.
         lost.retain(|it| {
             !tick_of(it).tick.is_without_prices() || !(is_note(tick_of(it)) || is_overtaken(&it.rejection))
         });

@@ -1,4 +1,4 @@
-//! Remembers which nodes have left with delayed ticks in their logs. Pure.
+//! Remembers which nodes have left while their tick logs still had ticks to publish. Pure.
 
 use std::collections::BTreeMap;
 
@@ -29,7 +29,7 @@ pub struct AbsentLogs(BTreeMap<String, Peer>);
 
 #[derive(Debug)]
 struct Peer {
-    /// When it was last known to have its symbols.
+    /// When it was last known to own its symbols.
     running_us: i64,
     /// When it has last answered.
     present_us: i64,
@@ -38,7 +38,7 @@ struct Peer {
 }
 
 impl AbsentLogs {
-    /// Takes the answers to a question that was sent to all nodes at a time.
+    /// Takes the responses to a request that was sent to all nodes at the same time.
     pub fn note(&mut self, answers: impl IntoIterator<Item = (String, LogState)>, asked_us: i64) {
         self.0.retain(|_, peer| asked_us - peer.running_us < REMEMBERED_US);
         self.0.values_mut().for_each(|peer| peer.is_absent = true);
@@ -58,7 +58,8 @@ impl AbsentLogs {
         self.0.get_mut(name).into_iter().for_each(|peer| peer.is_finished = true);
     }
 
-    /// Whether a symbol that has arrived in this log at a time may have come from a node that is still absent.
+    /// Whether a symbol that moved to this node at this time may have come from a node that is still absent, and whose
+    /// last ticks are therefore missing.
     #[must_use]
     pub fn may_lack_ticks_before(&self, accepted_us: i64) -> bool {
         let has_left_ticks = |peer: &&Peer| peer.is_absent && !peer.is_finished;

@@ -1,6 +1,10 @@
-//! The tick log as the queue of delayed symbols.
+//! The rules of delayed data. The ticks of live symbols wait in the tick log until their delay has passed, and are then
+//! published for the delayed copies of these symbols.
 //!
-//! For each delay, a [`DelayReader`] reads the log a little ahead into a [`DelayQueue`], which decides when each tick is published again.
+//! - For each delay, a [`DelayReader`] reads the log a little ahead. [`CopyRecords`] turns the ticks into records for
+//!   the copies, and a [`DelayQueue`] decides when each is due.
+//! - [`AbsentLogs`] tells which copies may lack ticks, because a node has left with its log.
+//! - [`WaitingTicks`] and [`Inheritance`] move the waiting ticks of a draining node to another node.
 
 mod absences;
 mod handover;
@@ -18,7 +22,6 @@ pub use self::{
 
 tickwire_faults::mutations! {
     /// A deliberate bug in how nodes repeat their ticks for delayed symbols. The simulator must find each of them.
-    #[non_exhaustive]
     DelayMutation:
 
     /// A tick is due by the time of its publisher.

@@ -1,31 +1,29 @@
-//! Turns the ticks of originals into the records of their copies. Pure.
+//! Turns the ticks of live symbols into the records of their delayed copies. Pure.
 
 use std::time::Duration;
 
 use tickwire_market::{
-    Auction, Delays, NoteReader, Noted, PublisherMark, Quote, QuoteFields, Rejection, Symbol, Tick, copy_publisher,
+    Delays, NoteReader, Noted, PublisherMark, Quote, QuoteFields, Rejection, Symbol, Tick, copy_publisher,
 };
-
-use super::DelayedTick;
-use crate::{
+use tickwire_sinks::{
     log::{LogId, Position},
     playback::quote_of,
 };
 
+use super::DelayedTick;
+
 /// A tick as its log has it.
 #[derive(Debug, Clone)]
 pub struct LoggedTick {
-    /// The run of the log. Together with the position, it identifies the tick.
+    /// The id of the node's run that wrote it. Together with the position, it identifies the tick.
     pub run: LogId,
     /// Its position.
     pub position: Position,
     /// The tick.
     pub tick: Tick,
-    /// The auction of a trade.
-    pub auction: Option<Auction>,
 }
 
-/// What a reader of the log has found.
+/// The ticks that a reader could not turn into records.
 #[derive(Debug, Default)]
 pub struct Losses {
     /// The number of ticks that the log no longer has.
@@ -79,13 +77,13 @@ impl CopyRecords {
 
 /// `None` if no copy needs the tick.
 pub(super) fn delay_of(delays: &Delays, tick: &Tick) -> Option<Duration> {
-    // Any other tick without a stamp changed nothing when it was recorded.
+    // A tick with prices that got no sequence number was a duplicate or late, and changed nothing.
     let has_effect = tick.stamp.seq > 0 || tick.is_without_prices();
     if has_effect { delays.of_original(tick.symbol.as_str()) } else { None }
 }
 
 fn record(logged: &LoggedTick, noted: &Noted, symbol: Symbol) -> Result<Quote, Rejection> {
-    let LoggedTick { run, position, tick, auction } = logged;
+    let LoggedTick { run, position, tick } = logged;
     let mark = Some(PublisherMark { publisher: copy_publisher(run.0), pseq: position + 1 });
     let without_prices = |ts| QuoteFields { ts, mark: mark.clone(), ..QuoteFields::new(symbol.clone()) };
 
@@ -104,7 +102,7 @@ fn record(logged: &LoggedTick, noted: &Noted, symbol: Symbol) -> Result<Quote, R
         }
         Noted::Tick { recency, .. } => {
             let repeated = Tick { ts: Some(tick.bar_time()), mark, ..tick.clone() };
-            (quote_of(repeated, *auction, symbol, 0)?, recency)
+            (quote_of(repeated, symbol, 0)?, recency)
         }
     };
 

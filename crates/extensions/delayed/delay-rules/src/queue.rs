@@ -1,17 +1,18 @@
-//! Decides when the ticks of one log are published again. Pure.
+//! Decides when the ticks of one log are published for the delayed copies of their symbols. Pure.
 //!
-//! After a symbol has moved, its ticks continue in the log of another node. The first tick there is an *arrival*. It waits until the other nodes
-//! have published their earlier ticks of that symbol, because the copy would otherwise refuse those as out of order. A
-//! checkpoint is always an arrival, because it must follow all ticks that it contains.
+//! After a symbol has moved to another node, its ticks continue in the log of that node. The first tick there is called
+//! an *arrival*. It waits until the other nodes have published their earlier ticks of that symbol, which the copy would
+//! otherwise refuse as out of order. A checkpoint, which has the whole state of a symbol, always counts as an arrival,
+//! because it must follow all ticks that it contains.
 
 use std::{collections::VecDeque, time::Duration};
 
 use hashbrown::HashMap;
 use tickwire_faults::mutated;
 use tickwire_market::{CopyMutation, DELAY_MIN, Quote, Symbol, Tick, TickKind, add_delay};
+use tickwire_sinks::log::Position;
 
 use super::DelayMutation;
-use crate::log::Position;
 
 /// The most ticks in memory. All later ones wait on the disk.
 const TICKS_MAX: usize = 8_192;
@@ -22,10 +23,10 @@ const BATCH_MAX: usize = 2_048;
 /// How long an arrival waits for other nodes. All later ticks of this log wait behind it.
 const PATIENCE_US: i64 = 10_000_000;
 
-/// A tick of an original, and the record that repeats it for the copy.
+/// A tick of a live symbol, and the record that repeats it for the delayed copy.
 #[derive(Debug, Clone)]
 pub struct DelayedTick {
-    /// Its position in the log, or that of the note before it.
+    /// Its position in the log. If the log has notes about the tick before it, the position of the first note.
     pub position: Position,
     /// The tick.
     pub tick: Tick,
@@ -53,7 +54,7 @@ pub struct TickPlace {
 struct Newest {
     quote: (u64, u64),
     trade: (u64, u64),
-    /// The trades since that quote. Each may have used up a sequence number of the ticker.
+    /// The number of trades since that quote. Each may have used up a sequence number of the ticker.
     trades: u64,
 }
 
@@ -69,7 +70,7 @@ struct Arrival {
 pub struct DelayQueue {
     delay_us: i64,
     ticks: VecDeque<DelayedTick>,
-    /// Those that are not cleared yet.
+    /// The arrivals that may still have to wait for other nodes.
     arrivals: VecDeque<Arrival>,
     /// Since when the first tick has waited for another node.
     blocked_us: Option<i64>,
@@ -83,8 +84,8 @@ impl DelayedTick {
         self.copy.checkpoint().is_some()
     }
 
-    /// The time from which its delay counts. That is its acceptance, because a publisher's slow clock must not shorten
-    /// the delay. A checkpoint may be shown as soon as the last change in it.
+    /// The time from which its delay counts. That is when the node accepted it, because a publisher's slow clock must
+    /// not shorten the delay. A checkpoint is due together with the last change that it contains.
     fn start_us(&self) -> i64 {
         let Tick { ts, accepted_us, .. } = self.tick;
         let has_own_time = self.is_checkpoint() || mutated(DelayMutation::DueByPublisherTime);
@@ -143,7 +144,8 @@ impl DelayQueue {
         TICKS_MAX.saturating_sub(self.ticks.len())
     }
 
-    /// Adds the ticks before the position `next`. The log's later ticks were accepted at `next_us` or after it, which is `None` at its end.
+    /// Adds the ticks before the position `next`. The log's later ticks were accepted at `next_us` or after it, which
+    /// is `None` at its end.
     pub fn extend(&mut self, ticks: impl IntoIterator<Item = DelayedTick>, next: Position, next_us: Option<i64>) {
         for tick in ticks {
             let position = tick.position;
@@ -176,7 +178,7 @@ impl DelayQueue {
         first.map_or(self.unread.0, |first| first.position)
     }
 
-    /// How long the first tick has been due, even if it cannot be read.
+    /// How long the first tick has been overdue, even if it cannot be read from the disk.
     #[must_use]
     pub fn lateness(&self, now_us: i64) -> Duration {
         let accepted_us = self.ticks.front().map_or(self.unread.1, |first| first.tick.accepted_us);
@@ -196,7 +198,8 @@ impl DelayQueue {
         self.arrivals.iter().take_while(|it| Some(it.position) <= last).map(|it| it.place.clone()).collect()
     }
 
-    /// Answers another node: the index of the first of its arrivals before which this log may still publish a tick of the same symbol.
+    /// Responds to another node. Returns the index of its first arrival that must wait, because this log may still
+    /// publish an earlier tick of the same symbol.
     #[must_use]
     pub fn held_back(&self, arrivals: &[TickPlace]) -> Option<usize> {
         arrivals.first()?;
@@ -227,7 +230,8 @@ impl DelayQueue {
         self.arrivals.drain(..cleared).filter(|it| !it.is_checkpoint).map(|it| it.place).collect()
     }
 
-    /// The ticks to publish now. They stay in the queue until they are [confirmed](Self::confirm). Late ones do not make their copy look fresh.
+    /// The ticks to publish now. They stay in the queue until they are [confirmed](Self::confirm). Overdue ticks carry
+    /// their lateness, so that they do not make their copy look live.
     #[must_use]
     pub fn due(&self, now_us: i64) -> Vec<DelayedTick> {
         let end = self.arrivals.front().map_or(Position::MAX, |first| first.position);
@@ -250,7 +254,7 @@ impl DelayQueue {
         kept.into_iter().rev().for_each(|tick| self.ticks.push_front(tick));
     }
 
-    /// The copies that this log has fed.
+    /// The delayed copies for which this log has had ticks.
     #[must_use]
     pub fn symbols(&self) -> Vec<Symbol> {
         self.newest.keys().cloned().collect()

@@ -1,4 +1,4 @@
-//! A log that another process writes or has written.
+//! Reads a tick log from outside its node, for `tickwire export` and `tickwire replay`.
 
 use std::{
     ops::Range,
@@ -19,7 +19,7 @@ pub struct LogFolder {
 }
 
 impl LogFolder {
-    /// Opens the folder of a log, or one of its segments.
+    /// Opens the directory of a log, or one of its segments.
     ///
     /// # Errors
     /// If the path cannot be read or does not have a log.
@@ -27,20 +27,24 @@ impl LogFolder {
         let is_file = path.metadata().map_err(LogError::at(path))?.is_file();
         let segment =
             is_file.then(|| segment_start(path).ok_or_else(|| LogError::NoLog(path.to_owned()))).transpose()?;
-        let folder = if is_file { path.with_file_name(".") } else { path.to_owned() };
-        let LogExtent { id, segments, end } = LogExtent::of(&folder)?;
-        let first = segment.or(segments.first().copied()).unwrap_or(end).min(end);
-        let next_segment = segments.into_iter().find(|start| segment.is_some_and(|segment| *start > segment));
-        Ok(Self { path: folder, id: LogId(id), positions: first..next_segment.unwrap_or(end).min(end) })
+        let directory = if is_file { path.with_file_name(".") } else { path.to_owned() };
+        let LogExtent { id, segments, end } = LogExtent::of(&directory)?;
+        let positions = match segment {
+            Some(start) => start..segments.into_iter().find(|next| *next > start).unwrap_or(end),
+            None => segments.first().copied().unwrap_or(end)..end,
+        };
+
+        // The last segment can have ticks that are not synced yet.
+        Ok(Self { path: directory, id: LogId(id), positions: positions.start.min(end)..positions.end.min(end) })
     }
 
-    /// Whether a path is a segment, or a folder with a log.
+    /// Whether a path is a segment, or a directory with a log.
     #[must_use]
     pub fn is_at(path: &Path) -> bool {
         segment_start(path).is_some() || LogExtent::of(path).is_ok()
     }
 
-    /// The folder.
+    /// The directory.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
@@ -58,7 +62,8 @@ impl LogFolder {
         self.positions.clone()
     }
 
-    /// Creates a reader from a position to the end of [`positions`](Self::positions). Blocks that the disk cannot read are a gap.
+    /// Creates a reader from a position to the end of [`positions`](Self::positions). Blocks that the disk cannot read
+    /// are a gap.
     #[must_use]
     pub fn reader(&self, from: Position) -> LogReader {
         let (_, status) = watch::channel(LogStatus { id: self.id, end: self.positions.end, ..LogStatus::default() });

@@ -1,7 +1,7 @@
 //! Moves the waiting ticks of a draining node to another one. All calls block on the file system.
 //!
-//! The heir writes them to a log of their own, because a log must have the order of time. It reads this log like its
-//! main one, and deletes it at its end.
+//! The successor writes them to a separate log, because the ticks of a log must be in the order of time. It reads this
+//! inherited log like its main one, and deletes it when all its ticks are published.
 
 use std::{
     collections::BTreeMap,
@@ -11,15 +11,15 @@ use std::{
 };
 
 use tickwire_market::{Delays, TickRecorder as _};
-
-use super::records::delay_of;
-use crate::log::{
+use tickwire_sinks::log::{
     LogError, LogRead, LogReader, Position, TickLog, Unreadable,
-    block::{Block, BlockEncoder, TICKS_MAX, decode_with_auctions},
+    block::{Block, BlockEncoder, TICKS_MAX, decode},
 };
 
-/// The folder of these logs, within that of the main one.
-const FOLDER: &str = "inherited";
+use super::records::delay_of;
+
+/// The directory of the inherited logs, within that of the main log.
+const DIRECTORY: &str = "inherited";
 
 /// Reads the ticks of a log that are not published yet.
 #[derive(Debug)]
@@ -48,13 +48,13 @@ impl WaitingTicks {
         self.reader.position()
     }
 
-    /// The time before which no later tick was accepted.
+    /// No tick after [`position`](Self::position) was accepted before this time.
     #[must_use]
     pub fn read_us(&self) -> i64 {
         self.read_us
     }
 
-    /// Whether the log has lacked some of them.
+    /// Whether some of the waiting ticks were missing from the log.
     #[must_use]
     pub fn has_hole(&self) -> bool {
         self.has_hole
@@ -66,7 +66,6 @@ impl WaitingTicks {
     /// If the disk fails.
     pub fn next_block(&mut self) -> Result<Option<Block>, LogError> {
         let mut waiting = Vec::new();
-        let mut auctions = Vec::new();
         while waiting.len() < TICKS_MAX {
             let (first, ticks) = match self.reader.read(TICKS_MAX - waiting.len(), Position::MAX)? {
                 LogRead::Ticks { first, ticks } => (first, ticks),
@@ -81,53 +80,53 @@ impl WaitingTicks {
                 self.read_us = self.read_us.max(tick.accepted_us);
                 let cursor = delay_of(&self.delays, &tick).and_then(|delay| self.cursors.get(&delay));
                 if cursor.is_some_and(|cursor| *cursor <= position) {
-                    auctions.extend(self.reader.auction_at(position).map(|auction| (waiting.len(), auction)));
                     waiting.push(tick);
                 }
             }
         }
-        Ok((!waiting.is_empty()).then(|| self.encoder.encode_with_auctions(&waiting, auctions.into_iter())))
+        Ok((!waiting.is_empty()).then(|| self.encoder.encode(&waiting)))
     }
 }
 
-/// What an heir must know about a log that it has got. It is also the name of the folder.
+/// Identifies an inherited log. The name of its directory has both fields.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Inheritance {
     /// The random number of the handover.
     pub id: u64,
-    /// How far the heir's clock was ahead of the one that has accepted the ticks. They wait this much longer.
+    /// How far the successor's clock was ahead of the clock of the node that accepted the ticks. They wait this much
+    /// longer.
     pub lead_us: u64,
 }
 
 impl Inheritance {
-    /// Those that an earlier run of the node has left beside its main log.
+    /// Finds the inherited logs that an earlier run of the node has left.
     ///
     /// # Errors
-    /// If the folder cannot be read.
+    /// If the directory cannot be read.
     pub fn saved(main: &TickLog) -> Result<Vec<Self>, LogError> {
-        let folder = main.folder().join(FOLDER);
-        if !folder.exists() {
+        let directory = main.directory().join(DIRECTORY);
+        if !directory.exists() {
             return Ok(Vec::new());
         }
-        let entries = fs::read_dir(&folder).map_err(LogError::at(&folder))?;
+        let entries = fs::read_dir(&directory).map_err(LogError::at(&directory))?;
         Ok(entries.flatten().filter_map(|entry| Self::parse(entry.file_name().to_str()?)).collect())
     }
 
     /// Opens or creates the log.
     ///
     /// # Errors
-    /// If the folder cannot be used.
+    /// If the directory cannot be used.
     pub fn open(self, main: &TickLog) -> Result<TickLog, LogError> {
-        main.open_beside(self.folder(main.folder()))
+        main.open_beside(self.directory(main.directory()))
     }
 
     /// Closes the log and deletes it.
     ///
     /// # Errors
-    /// If the folder cannot be deleted.
+    /// If the directory cannot be deleted.
     pub fn remove(log: &TickLog) -> Result<(), LogError> {
         log.close();
-        fs::remove_dir_all(log.folder()).map_err(LogError::at(log.folder()))
+        fs::remove_dir_all(log.directory()).map_err(LogError::at(log.directory()))
     }
 
     /// Gives the log a block that begins at a position, unless it has that already. Returns `false` if the block cannot
@@ -138,16 +137,15 @@ impl Inheritance {
             return position + Position::from(block.records) <= log.recorded();
         }
 
-        let mut auctions = Vec::new();
-        let Some(ticks) = decode_with_auctions(block, |index, auction| auctions.push((index, auction))) else {
+        let Some(ticks) = decode(block) else {
             return false;
         };
-        log.record_with_auctions(ticks, &auctions);
+        log.record(ticks);
         true
     }
 
-    fn folder(self, main: &Path) -> PathBuf {
-        main.join(FOLDER).join(format!("{:016x}+{}", self.id, self.lead_us))
+    fn directory(self, main: &Path) -> PathBuf {
+        main.join(DIRECTORY).join(format!("{:016x}+{}", self.id, self.lead_us))
     }
 
     fn parse(name: &str) -> Option<Self> {

@@ -1,4 +1,5 @@
-//! Reads the ticks that have one delay from the log, and saves how far they are published. All calls block on the file system.
+//! Reads the ticks that have one delay from the log, and saves how far they are published. All calls block on the file
+//! system.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -9,20 +10,21 @@ use std::{
 
 use parking_lot::Mutex;
 use tickwire_market::Delays;
-
-use super::{CopyRecords, DelayQueue, DelayedTick, LoggedTick, Losses};
-use crate::{
+use tickwire_sinks::{
     log::{LogError, LogRead, LogReader, Position, TickLog, Unreadable},
     sink::cursor::{Cursor, SavedCursor},
 };
 
-/// Unlike the cursors of sinks, these never keep old ticks in the log. Copies are logged too, so a log that waited for them could never drain.
-const FOLDER: &str = "delays";
+use super::{CopyRecords, DelayQueue, DelayedTick, LoggedTick, Losses};
+
+/// The directory of the cursors. Unlike those of sinks, they never keep old ticks in the log. The ticks of copies are
+/// logged too, so a full log that waited for these cursors could never become smaller.
+const DIRECTORY: &str = "delays";
 
 /// The extension of the file with the holes that a cursor has not reached yet.
 const HOLES: &str = "holes";
 
-/// That file has this hole while the node runs, because a crash can cut off the end of the log.
+/// While the node runs, that file lists this hole, because a crash can cut off the end of the log.
 const AT_END: Position = Position::MAX;
 
 /// One call reads at most this many positions, so that a long backlog of other ticks holds nothing up.
@@ -37,21 +39,22 @@ pub struct DelayReader {
     reader: LogReader,
     path: PathBuf,
     saved: Option<Position>,
-    /// The latest acceptance among the ticks that were read.
+    /// The latest time at which one of the ticks that were read was accepted.
     read_us: i64,
     /// The positions before which ticks are missing, because the log has dropped them or the node has crashed.
     holes: Vec<Position>,
 }
 
 impl DelayReader {
-    /// Opens a reader for each delay, before the log gets new ticks. A changed delay continues at the oldest saved cursor, and the very first one
-    /// with the ticks that are not due yet.
+    /// Opens a reader for each delay. Call it before the log gets new ticks. A delay without a cursor continues at the
+    /// oldest cursor of any other delay. If there is none, it begins with the first tick that is not due yet.
     ///
     /// # Errors
-    /// If the folder of the log cannot be used.
+    /// If the directory of the log cannot be used.
     pub fn open_all(log: &TickLog, delays: &Delays, now_us: i64) -> Result<Vec<Self>, LogError> {
-        let folder = log.folder().join(FOLDER);
-        let listed = fs::create_dir_all(&folder).and_then(|()| fs::read_dir(&folder)).map_err(LogError::at(&folder))?;
+        let directory = log.directory().join(DIRECTORY);
+        let listed =
+            fs::create_dir_all(&directory).and_then(|()| fs::read_dir(&directory)).map_err(LogError::at(&directory))?;
         let files: Vec<_> = listed.flatten().map(|entry| entry.path()).collect();
         let (marks, cursors): (Vec<_>, Vec<_>) = files.iter().partition(|it| it.extension() == Some(HOLES.as_ref()));
 
@@ -63,7 +66,7 @@ impl DelayReader {
         let all_holes: BTreeSet<_> = all_holes.map(|hole| hole.min(log.end())).collect();
 
         let open = |delay: Duration| {
-            let path = folder.join(format!("{}.cursor", delay.as_secs()));
+            let path = directory.join(format!("{}.cursor", delay.as_secs()));
             let not_due = || log.position_at(now_us - delay.as_secs().cast_signed() * 1_000_000);
             let start = saved.get(&path).or(oldest).copied().map_or_else(not_due, Ok)?;
             let mut reader = log.reader(start).with_all_ticks();
@@ -156,8 +159,7 @@ impl DelayReader {
                 self.read_us = ticks.iter().map(|tick| tick.accepted_us).fold(self.read_us, i64::max);
                 let delayed = |(position, tick)| {
                     let run = self.log.run_of(position).unwrap_or_else(|| self.log.id());
-                    let auction = self.reader.auction_at(position);
-                    self.records.read(LoggedTick { run, position, tick, auction }, losses)
+                    self.records.read(LoggedTick { run, position, tick }, losses)
                 };
                 (first..).zip(ticks).filter_map(delayed).collect()
             }
