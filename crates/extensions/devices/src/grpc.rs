@@ -6,7 +6,7 @@ use axum::Router;
 use futures_util::stream;
 use tickwire_auth::Principal;
 use tickwire_broker::{CommandOutcome, is_device_name};
-use tickwire_node::protocols::grpc::{Answers, Incoming, call::Call, error::GrpcError, method, read::only};
+use tickwire_node::protocols::grpc::{Answers, Incoming, Plain, call::Call, error::GrpcError, method, read::only};
 use tickwire_proto::{v1 as pb, v1::send_command_response::Status};
 use tickwire_runtime::idempotency::{Claim, KEY_BYTES_MAX, Key, UNFINISHED_MAX, fingerprint};
 use tonic::{Code, Request};
@@ -21,7 +21,7 @@ pub(super) fn routes(devices: &Arc<Devices>) -> Router {
 /// `ListDevices`
 async fn list(
     devices: Arc<Devices>,
-    request: Request<Incoming<pb::ListDevicesRequest>>,
+    request: Request<Incoming<Plain<pb::ListDevicesRequest>>>,
     call: Call,
 ) -> Result<Answers<pb::ListDevicesResponse>, GrpcError> {
     let principal = devices.settings().auth.identify_request(request.metadata().as_ref()).await?;
@@ -34,12 +34,12 @@ async fn list(
 /// `SendCommand`
 async fn command(
     devices: Arc<Devices>,
-    request: Request<Incoming<pb::SendCommandRequest>>,
+    request: Request<Incoming<Plain<pb::SendCommandRequest>>>,
     call: Call,
 ) -> Result<Answers<pb::SendCommandResponse>, GrpcError> {
     let principal = devices.settings().auth.identify_request(request.metadata().as_ref()).await?;
     principal.may_use_devices()?;
-    let request = call.with_deadline(only(request.into_inner())).await?;
+    let Plain(request) = call.with_deadline(only(request.into_inner())).await?;
     check(&devices, &request)?;
     let response = if request.idempotency_key.is_empty() {
         send(&devices, request).await?

@@ -15,7 +15,6 @@ mod rows;
 mod topic_type;
 mod users;
 
-pub use self::permissions::TopicRules as Topics;
 pub(crate) use self::{
     channel::MessagesKind,
     host::principal_of,
@@ -33,4 +32,3 @@ pub use self::{
     topic_type::MessagesTopicType,
     users::{is_to_user, with_sender},
 };
-pub use crate::metrics;

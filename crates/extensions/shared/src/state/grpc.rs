@@ -16,7 +16,7 @@ use tickwire_access::{
 use tickwire_channels::json::canonical;
 use tickwire_node::{
     Node,
-    protocols::grpc::{Answers, Incoming, call::Call, error::GrpcError, method, read::only},
+    protocols::grpc::{Answers, Incoming, Plain, call::Call, error::GrpcError, method, read::only},
 };
 use tickwire_proto::v1 as pb;
 use tickwire_pubsub::Topic;
@@ -33,7 +33,7 @@ pub(crate) fn routes(node: &Arc<Node>, states: Arc<States>) -> Router {
 async fn change(
     state: Arc<Node>,
     states: Arc<States>,
-    request: Request<Incoming<pb::ChangeStateRequest>>,
+    request: Request<Incoming<Plain<pb::ChangeStateRequest>>>,
     call: Call,
 ) -> Result<Answers<pb::ChangeStateResponse>, GrpcError> {
     if state.settings.load().is_edge() {
@@ -42,7 +42,7 @@ async fn change(
     let address = Connection::address_in(request.extensions());
     let principal = state.settings.load().identify_request(request.metadata().as_ref(), address).await?;
     principal.may_publish()?;
-    let request = call.with_deadline(only(request.into_inner())).await?;
+    let Plain(request) = call.with_deadline(only(request.into_inner())).await?;
     let settings = state.settings.load();
     let Some(rule) = settings.state_rule(&request.topic) else {
         let message = format!("{:?} matches no [[channel]] of the kind \"state\"", request.topic);
