@@ -1,8 +1,8 @@
-//! The events of a cluster: refusals, crashes, slow clients, and nodes that come and go. They are the messages of a room, so each node has the recent
-//! ones, and applications can follow them.
+//! The events of a cluster: refusals, crashes, slow clients, and nodes that come and go. They are the messages of a
+//! room, so each node has the recent ones, and applications can follow them.
 //!
-//! Every few seconds, a node compares its metrics with those at the last look. So a flood of refusals is one event with their number, and a new kind of event
-//! needs only a line in [`COUNTED`].
+//! Every few seconds, a node compares its metrics with their previous values. So a flood of refusals is one event with
+//! their number, and a new kind of event needs only a line in [`COUNTED`].
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -32,7 +32,7 @@ const HISTORY: usize = EVENTS_ROOM.history;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Reading all metrics costs about a millisecond, so this happens only with each fifth look.
+/// Reading all metrics costs about a millisecond, so this happens only at every fifth check.
 const COUNTERS_EACH: u32 = 5;
 
 /// The pause after a panic.
@@ -41,7 +41,8 @@ const RESTART: Duration = Duration::from_secs(10);
 /// How many events can wait while the node is at capacity. The oldest ones are dropped first.
 const UNSENT_MAX: usize = 200;
 
-/// How long a node remembers the changes that another node reports. If that node has crashed too, this becomes known within this time.
+/// How long a node remembers the changes that another node reports. If that node has crashed too, this becomes known
+/// within this time.
 const CRASH_NOTICED: Duration = Duration::from_secs(15);
 
 /// How often a cause that continues is reported again.
@@ -174,7 +175,7 @@ pub async fn recent(rooms: &Arc<Rooms>) -> Vec<RoomEntry> {
     }
 }
 
-/// The counters and the nodes at the last look.
+/// The counters and the nodes at the last check.
 struct Watch {
     counted: Vec<CountedEvent>,
     local: String,
@@ -218,7 +219,7 @@ impl Watch {
         }
     }
 
-    /// An event for each slow client that was closed since the last look. `closed` has the newest socket first.
+    /// An event for each slow client that was closed since the last check. `closed` has the newest socket first.
     fn name_slow_clients(&mut self, closed: &[ClosedSocket], now: Instant) -> Vec<Event> {
         let identity = |socket: &ClosedSocket| (socket.at, socket.client.peer);
         let seen = std::mem::replace(&mut self.newest_closed, closed.first().map(identity));
@@ -263,11 +264,12 @@ impl Watch {
         events
     }
 
-    /// The nodes that have come, gone or changed their state. Only one node of the cluster reports them: the first one that was ready before.
+    /// The nodes that have come, gone or changed their state. Only one node of the cluster reports them: the first one
+    /// that was ready before.
     #[inline(never)] // `make guard` finds it by its name.
     fn follow(&mut self, mode: &ClusterMode) -> Vec<Event> {
         let view = mode.members().view();
-        // A node can drain and leave between two looks.
+        // A node can drain and leave between two checks.
         for (name, (started, state)) in &mut self.members {
             if mode.has_said_goodbye(&NodeId::new(name, *started)) {
                 *state = MemberState::Draining;

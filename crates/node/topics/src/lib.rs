@@ -1,4 +1,7 @@
-//! The kinds of topics. Each has a topic type for its readers, and a kind of channel if clients can write there.
+//! The topics that clients read, such as tickers, trades, order books, bars and rooms.
+//!
+//! Each kind of topic implements [`reading::TopicType`], through which all protocols read it. If Phoenix clients can
+//! write to it, it also implements [`tickwire_channels::Kind`].
 
 #![allow(missing_docs, missing_debug_implementations, reason = "only the crates of a node use these items")]
 

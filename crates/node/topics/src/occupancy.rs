@@ -1,7 +1,7 @@
 //! The `occupancy` kind: reports whether anyone is on other topics, in the whole cluster.
 //!
-//! The topic `occupancy:room:42` reports on one topic, `occupancy:room:*` on all topics that begin with `room:`. `tickwire_presence` sends the
-//! events.
+//! The topic `occupancy:room:42` reports on one topic, `occupancy:room:*` on all topics that begin with `room:`.
+//! `tickwire_presence` sends the events.
 
 use serde_json::json;
 use tickwire_access::settings::SettingsHandle;
@@ -11,11 +11,12 @@ use tickwire_pubsub::Topic;
 
 use crate::reading::{Form, OpenRequest, Opened, Opening, ReadError, ReadParams, TopicType};
 
-/// Own code tracks clients without a setting, so a catch-all can own the names `occupancy:*`. Its clients must not learn which topics are in use.
+/// Keeps occupancy events from the clients of a catch-all channel rule, who must not learn which topics are in use.
+/// Custom code can track presence without any rule for `occupancy:*`, so a catch-all may match these names.
 pub fn hide_from_catch_all(presence: &Presence, settings: SettingsHandle) {
     let first_word = OCCUPANCY_PREFIX.trim_end_matches(':');
     filter_occupancy(presence, move |name| {
-        settings.load().channel_of(name).is_none_or(|entry| entry.rule.pattern.to_string().starts_with(first_word))
+        settings.load().channel_of(name).is_none_or(|channel| channel.rule.pattern.to_string().starts_with(first_word))
     });
 }
 

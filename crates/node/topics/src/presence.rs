@@ -1,6 +1,7 @@
 //! Lists the clients on a topic. `presence = true` adds this to a channel of any kind.
 //!
-//! A client is listed under the name of its user for as long as its channel exists. After the reply to its join, it gets `presence_state`.
+//! A client is listed under the name of its user for as long as its channel exists. After the reply to its join, it
+//! gets `presence_state`.
 
 use std::{future::ready, sync::Arc};
 
@@ -23,8 +24,8 @@ pub struct TrackedKind {
     kind: Arc<dyn Kind>,
     presence: Presence,
     gate: Gate,
-    /// Long lists are written one after the other. Otherwise many joins at once would occupy the threads that also receive messages from other
-    /// nodes.
+    /// Long lists are written one after the other. Otherwise many joins at once would occupy the threads that also
+    /// receive messages from other nodes.
     list_permit: Arc<Semaphore>,
 }
 

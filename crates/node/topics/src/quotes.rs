@@ -61,14 +61,14 @@ pub struct Quotes {
     pub statistics: StatisticsReader,
     pub trade_statistics: StatisticsReader<TradeBar>,
     pub sessions: Sessions,
-    /// Has the splits. It is built after the market.
+    /// For the stock splits. It is set later, because the settings are built after the market.
     pub settings: OnceLock<SettingsHandle>,
     pub imported: ImportedList,
     /// Empty unless this is an edge node.
     pub kept_bars: Mutex<KeptBars>,
 }
 
-/// Whether a site may read a ticker, by its topic.
+/// Whether an edge node may read a ticker, by its topic.
 pub type MayRead = Arc<dyn Fn(&str) -> bool + Send + Sync>;
 
 impl Quotes {
@@ -88,11 +88,12 @@ impl Quotes {
     pub fn serve_site(self: &Arc<Self>, may_read: MayRead, handlers: &mut Handlers) {
         let quotes = Arc::clone(self);
         handlers.serve(move |_, ListQuotes { after, limit }| {
-            Arc::clone(&quotes).list_for_site(after, limit.min(Market::LIST_MAX), Arc::clone(&may_read))
+            Arc::clone(&quotes).list_for_edge_node(after, limit.min(Market::LIST_MAX), Arc::clone(&may_read))
         });
     }
 
-    /// The bars in the memory of this node. Bars of trades come with the earlier ones that have changed since `revised_since`.
+    /// The bars in the memory of this node. Bars of trades come with the earlier ones that have changed since
+    /// `revised_since`.
     pub(crate) fn own_bars(&self, ReadBars { symbol, query, price }: &ReadBars, revised_since: i64) -> SeriesAnswer {
         let read = |price| match price {
             BarPrice::Mid => self.bars.read(symbol, *query),
@@ -117,8 +118,8 @@ impl Quotes {
         })
     }
 
-    /// The series with live bars, or else the one with an imported past. If both are equal in this, it is the mid price.
-    /// Live trades have priority over quotes that have never had both a bid and an ask.
+    /// The series with live bars, or else the one with imported history. If both are equal in this, it is the mid
+    /// price. Live trades have priority over quotes that have never had both a bid and an ask.
     fn default_price(&self, symbol: &Symbol) -> BarPrice {
         let is_imported = |price| self.imported.get(&SeriesName::new(symbol, price)).is_some();
         let of_mid = (self.is_live(symbol, BarPrice::Mid), is_imported(BarPrice::Mid));

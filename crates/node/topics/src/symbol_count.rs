@@ -84,7 +84,7 @@ impl TopicType for SymbolCountTopicType {
         let mut count = self.count.subscribe();
         Answer::Waiting(Box::pin(async move {
             let first = count.wait_for(Option::is_some).await.ok().and_then(|count| *count).map(payload);
-            Ok(Opened { first, hold: Some(Box::new(count)), ..Opened::default() })
+            Ok(Opened { first, lease: Some(Box::new(count)), ..Opened::default() })
         }))
     }
 

@@ -1,15 +1,18 @@
 //! The topic type of tickers: the newest value of a symbol, and every update.
 
-pub mod protobuf;
+mod protobuf;
 
 use bytes::Bytes;
 use tickwire_market::{
     Answer, JoinRefusal, JoinRequest, JoinSnapshot, LatestError, Market, Moment, State, Status, Symbol, TICKER_PREFIX,
-    WithHalt, add_halt,
+    add_halt,
 };
 use tickwire_pubsub::{Topic, json::append_members};
 
-use crate::reading::{Form, OpenRequest, Opened, Opening, ReadError, Subject, TopicType, Updates};
+use crate::{
+    reading::GrpcMessage,
+    reading::{Form, OpenRequest, Opened, Opening, ReadError, Subject, TopicType, Updates},
+};
 
 #[derive(Debug)]
 pub struct TickerTopicType(pub Market);
@@ -24,11 +27,7 @@ impl TopicType for TickerTopicType {
         if form == Form::Value {
             return self.newest(&symbol, permit.name().clone());
         }
-        match self.0.full_snapshot(JoinRequest {
-            symbol,
-            since: params.since,
-            merge_missed: params.min_interval.is_some(),
-        }) {
+        match self.0.join(JoinRequest { symbol, since: params.since, merge_missed: params.min_interval.is_some() }) {
             Answer::Ready(joined) => Answer::Ready(to_opened(joined, form, permit.name())),
             Answer::Waiting(joined) => {
                 let name = permit.name().clone();
@@ -41,19 +40,19 @@ impl TopicType for TickerTopicType {
         Updates::Quotes
     }
 
-    fn to_grpc_response(&self, name: &str, _: Option<&str>, json: &Bytes) -> Option<Bytes> {
-        protobuf::snapshot(name, json)
+    fn to_protobuf(&self, _: &str, _: Option<&str>, json: &Bytes) -> Option<GrpcMessage> {
+        protobuf::snapshot(json)
     }
 }
 
 impl TickerTopicType {
     /// Unlike a join, this fails if the owner does not answer.
     fn newest(&self, symbol: &Symbol, name: Topic) -> Opening {
-        let latest = self.0.full_latest(symbol);
+        let latest = self.0.latest(symbol);
         Answer::Waiting(Box::pin(async move {
             match latest.wait().await {
-                Ok(WithHalt { inner, halt }) => Ok(Opened {
-                    first: Some(add_halt(marked(inner.quote, inner.status), halt.as_deref())),
+                Ok(latest) => Ok(Opened {
+                    first: Some(add_halt(marked(latest.quote, latest.status), latest.halt.as_deref())),
                     ..Opened::default()
                 }),
                 Err(LatestError::UnknownSymbol) => Ok(Opened::default()),
@@ -63,17 +62,13 @@ impl TickerTopicType {
     }
 }
 
-fn to_opened(
-    joined: Result<WithHalt<JoinSnapshot>, JoinRefusal>,
-    form: Form,
-    name: &Topic,
-) -> Result<Opened, ReadError> {
+fn to_opened(joined: Result<JoinSnapshot, JoinRefusal>, form: Form, name: &Topic) -> Result<Opened, ReadError> {
     let snapshot = match joined {
         Ok(snapshot) => snapshot,
         Err(JoinRefusal::UnknownSymbol) if form == Form::Reply => {
             return Err(not_read(name, LatestError::UnknownSymbol));
         }
-        // The core may send the symbol to this site later.
+        // At an edge node, the core cluster may still send the symbol later.
         Err(JoinRefusal::UnknownSymbol) => {
             let status = Status { state: State::Stale, since_us: Moment::now().unix_us };
             return Ok(Opened { status: Some(status), ..Opened::default() });
@@ -85,7 +80,7 @@ fn to_opened(
             snapshot.quote.clone().map(|quote| add_halt(marked(quote, snapshot.status), snapshot.halt.as_deref()))
         }
     };
-    Ok(Opened { first, floor: snapshot.floor, status: Some(snapshot.status), hold: None })
+    Ok(Opened { first, position: snapshot.floor, status: Some(snapshot.status), lease: None })
 }
 
 /// Parses a name that consists of a prefix and a symbol.
@@ -101,7 +96,7 @@ pub(super) fn not_read(name: &Topic, error: LatestError) -> ReadError {
     }
 }
 
-/// The newest value of a ticker, with a mark if it is not live.
+/// The newest value of a ticker, with the member `status` if it is not live.
 pub(crate) fn marked(quote: Bytes, status: Status) -> Bytes {
     if status.state == State::Ok { quote } else { with_status(&quote, status.state.as_str()) }
 }

@@ -8,8 +8,9 @@ use tickwire_market::{Answer, JoinedTrades, Market, TRADES_PER_MESSAGE, TRADES_P
 use tickwire_pubsub::Pattern;
 
 use super::ticker::{not_read, symbol_after};
-use crate::reading::{
-    OpenRequest, Opened, Opening, ReadError, ReadParams, Subject, TopicType, Updates, params::read_limit,
+use crate::{
+    reading::GrpcMessage,
+    reading::{OpenRequest, Opened, Opening, ReadError, ReadParams, Subject, TopicType, Updates, params::read_limit},
 };
 
 /// The number of trades in a snapshot, unless the client asks for another one.
@@ -43,9 +44,9 @@ impl TopicType for TradesTopicType {
         let market = self.0.clone();
         let name = permit.name().clone();
         Answer::Waiting(Box::pin(async move {
-            let JoinedTrades { reply, floor, reader } =
+            let JoinedTrades { reply, floor: position, reader } =
                 market.join_trades(join).await.map_err(|error| not_read(&name, error))?;
-            Ok(Opened::new(reply, floor, reader))
+            Ok(Opened::new(reply, position, reader))
         }))
     }
 
@@ -57,7 +58,7 @@ impl TopicType for TradesTopicType {
         true
     }
 
-    fn to_grpc_response(&self, name: &str, _: Option<&str>, json: &Bytes) -> Option<Bytes> {
-        protobuf::response(name, json)
+    fn to_protobuf(&self, _: &str, _: Option<&str>, json: &Bytes) -> Option<GrpcMessage> {
+        protobuf::message(json)
     }
 }

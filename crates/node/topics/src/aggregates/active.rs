@@ -10,8 +10,9 @@ pub(super) const ACTIVE: usize = 10;
 /// Symbols, each with its trades of 24 hours as one bar.
 pub(crate) type Active = Vec<(Symbol, TradeBar)>;
 
-/// The `limit` symbols with the most trades, most first. Volumes in shares and in coins could not be compared. Symbols with the same number are ordered
-/// by name, so that the list is the same on every node. If a symbol occurs twice, because it is moving between nodes, the entry with more trades counts.
+/// The `limit` symbols with the most trades, most first. Volumes of stocks and of coins could not be compared. Symbols
+/// with the same number are ordered by name, so that the list is the same on every node. If a symbol occurs twice,
+/// because it is moving between nodes, the entry with more trades counts.
 pub(super) fn most_active(mut symbols: Active, limit: usize) -> Active {
     symbols.sort_unstable_by(|(one, its), (other, theirs)| {
         one.cmp(other).then(theirs.totals.trades.cmp(&its.totals.trades))

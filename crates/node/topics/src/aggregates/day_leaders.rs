@@ -12,8 +12,8 @@ use super::{
 
 /// The candidates for both lists of the day.
 ///
-/// A halted share must not lead them for weeks, so only symbols with prices on their market's current day count. If there are none, as with a
-/// recording, the symbols of the newest date count.
+/// A halted stock must not lead them for weeks, so only symbols with prices on their market's current day count. If
+/// there are none, as with a recording, the symbols of the newest date count.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct DayLeaders {
     /// The date of these symbols, or [`CURRENT`](Self::CURRENT). `None`: no symbol has a day.
@@ -34,7 +34,8 @@ impl DayLeaders {
         if day.start() >= current_day { Self::CURRENT } else { day.start() }
     }
 
-    /// Adds the candidates of another node. If a symbol occurs twice, because it is moving between nodes, the entry with more prices counts.
+    /// Adds the candidates of another node. If a symbol occurs twice, because it is moving between nodes, the entry
+    /// with more prices counts.
     pub(super) fn merge(&mut self, other: Self) {
         self.extend(other.date, other.symbols);
         self.symbols.sort_by_key(|(symbol, day)| (symbol.clone(), Reverse(day.daily.bar.count)));

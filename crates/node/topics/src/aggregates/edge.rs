@@ -1,4 +1,4 @@
-//! Derived topics at an edge node, which reads them from the core and keeps the last answers for a cut.
+//! Derived topics at an edge node, which reads them from the core cluster and keeps the last responses for an outage.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ use crate::quotes::MayRead;
 /// The most bars or symbols in the answer to one query of an edge node.
 const LIMIT_MAX: usize = 1_000;
 
-/// The last answers of the core, except for bars.
+/// The last responses of the core cluster, except for bars.
 #[derive(Debug, Default)]
 pub(super) struct LastAnswers {
     statistics: HashMap<Symbol, DerivedAnswer>,
@@ -31,8 +31,8 @@ pub(super) struct LastAnswers {
 }
 
 impl DerivedAnswer {
-    /// Removes the symbols from a ranking that its readers here may not see. An edge node can have stricter rules than the core, and an older
-    /// node does not tell delayed copies from live symbols.
+    /// Removes the symbols from a ranking that its readers here may not see.
+    /// An edge node can have stricter rules than the core cluster.
     pub(super) fn readable(mut self, settings: &ActiveSettings, of_copies: bool) -> Self {
         let is_shown = |symbol: &Symbol| settings.is_for_readers_of_all(symbol, of_copies);
         match &mut self {
@@ -69,7 +69,7 @@ impl DerivedSource {
         });
     }
 
-    /// Keeps an answer of the core, or replaces a missing one by the last one.
+    /// Keeps a response of the core cluster, or replaces a missing one by the last one.
     pub(super) fn or_last(&self, query: &DerivedQuery, answer: Option<DerivedAnswer>) -> Option<DerivedAnswer> {
         let mut last = self.last_answers.lock();
         let side = usize::from(query.ranks_copies());
@@ -96,7 +96,7 @@ impl DerivedSource {
             (DerivedQuery::DayLeaders { .. }, Some(DerivedAnswer::DayLeaders(..))) => {
                 last.day_leaders[side].clone_from(&answer)
             }
-            // An empty list does not tell its kind.
+            // On the wire, an empty list of active symbols looks like an empty list of movers.
             (DerivedQuery::Active { .. }, Some(DerivedAnswer::Movers(..))) => {
                 return Some(last.active[side].insert(DerivedAnswer::Active(Vec::new(), StaleSymbols::new())).clone());
             }

@@ -1,25 +1,26 @@
 //! Derived topics: bars, statistics and movers, which are computed from quotes.
 //!
-//! The owner of a symbol computes its values. Each node reads those that its own clients have joined, a few times per second and in batches for each
-//! owner. It sends its clients what has changed. So the work depends on the number of joined topics, not on the number
-//! of quotes. The statistics and bars of a silent symbol are hardly read until its [row](super::rows) changes.
+//! The owner of a symbol computes its values. Each node reads those that its own clients have joined, a few times per
+//! second and in batches for each owner. It sends its clients what has changed. So the work depends on the number of
+//! joined topics, not on the number of quotes. The statistics and bars of a silent symbol are hardly read until its
+//! [row](super::rows) changes.
 //!
-//! `Board` decides what to read and what to publish. [`DerivedTopics`] runs it, and [`DerivedSource`] reads the values.
+//! `Subscriptions` decides what to read and what to publish. [`DerivedTopics`] runs it, and [`DerivedSource`] reads the
+//! values.
 
 mod active;
-mod board;
 mod copy_bars;
 mod day_leaders;
-mod day_polls;
 mod edge;
+mod idle;
 mod movers;
 mod name;
 pub mod payload;
 mod protobuf;
 mod rankings;
-mod rest;
 mod sent_bars;
 mod source;
+mod subscriptions;
 mod topic_type;
 pub mod wire;
 
@@ -33,8 +34,8 @@ use tickwire_pubsub::{EpochClock, NodeId, PubSub, ticks_every};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-use self::board::{Board, Read, TICK};
-pub(crate) use self::source::{DerivedAnswer, DerivedQuery};
+pub(crate) use self::source::DerivedAnswer;
+use self::subscriptions::{Read, Subscriptions, TICK};
 pub use self::{
     name::DerivedTopic,
     source::{AbsentNodes, DerivedSource},
@@ -46,7 +47,7 @@ use super::rows::Rows;
 #[derive(Debug)]
 pub struct DerivedTopics {
     pubsub: PubSub,
-    board: Mutex<Board>,
+    subscriptions: Mutex<Subscriptions>,
     joined: Notify,
 }
 
@@ -54,48 +55,48 @@ impl DerivedTopics {
     /// Publishes to the clients of this node. [`run`](Self::run) must run.
     pub fn new(pubsub: PubSub, node: &NodeId) -> Arc<Self> {
         let epoch = EpochClock::new(node).open(Moment::now().unix_us.unsigned_abs());
-        Arc::new(Self { pubsub, board: Mutex::new(Board::new(epoch)), joined: Notify::new() })
+        Arc::new(Self { pubsub, subscriptions: Mutex::new(Subscriptions::new(epoch)), joined: Notify::new() })
     }
 
     /// Reads and publishes until cancelled.
     pub async fn run(self: Arc<Self>, source: Arc<DerivedSource>, rows: Arc<Rows>, cancel: CancellationToken) {
-        self.board.lock().forget_reads();
+        self.subscriptions.lock().forget_reads();
         let mut ticks = ticks_every(TICK);
         let mut answers = FuturesUnordered::new();
         loop {
-            let is_idle = self.board.lock().is_empty();
+            let is_idle = self.subscriptions.lock().is_empty();
             let reads = tokio::select! {
                 () = cancel.cancelled() => return,
                 Some(answered) = answers.next() => {
                     self.publish(&source, answered);
                     continue;
                 }
-                () = self.joined.notified() => self.current_board(&source).reads_for_joins(),
+                () = self.joined.notified() => self.lock_subscriptions(&source).reads_for_joins(),
                 _ = ticks.tick(), if !is_idle => {
                     point(Unit::Upkeep, || "derived topics");
-                    let mut board = self.current_board(&source);
-                    board.follow_changes(Moment::now().unix_us, |symbol, waker| rows.follow(symbol, waker));
-                    board.reads_for_tick()
+                    let mut subscriptions = self.lock_subscriptions(&source);
+                    subscriptions.follow_changes(Moment::now().unix_us, |symbol, waker| rows.follow(symbol, waker));
+                    subscriptions.reads_for_tick()
                 }
             };
             answers.extend(source.read_derived(reads, |read: &Read| &read.query));
         }
     }
 
-    /// Locks the board, and tells it which nodes are absent now.
-    fn current_board(&self, source: &DerivedSource) -> MutexGuard<'_, Board> {
-        let mut board = self.board.lock();
-        board.set_missing((source.absent_nodes.0)());
-        board
+    /// Locks the subscriptions, and tells them which nodes are absent now.
+    fn lock_subscriptions(&self, source: &DerivedSource) -> MutexGuard<'_, Subscriptions> {
+        let mut subscriptions = self.subscriptions.lock();
+        subscriptions.set_missing((source.absent_nodes.0)());
+        subscriptions
     }
 
     fn publish(&self, source: &DerivedSource, answered: Vec<(Read, Option<DerivedAnswer>)>) {
         let now = Instant::now();
         let mut events = Vec::new();
         {
-            let mut board = self.current_board(source);
+            let mut subscriptions = self.lock_subscriptions(source);
             for (read, answer) in answered {
-                events.extend(board.answer(read, answer, now));
+                events.extend(subscriptions.answer(read, answer, now));
             }
         }
         if !events.is_empty() {

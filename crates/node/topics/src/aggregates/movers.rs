@@ -15,8 +15,8 @@ pub(crate) struct Movers {
 }
 
 impl Movers {
-    /// Selects at most `limit` symbols for each side. The order of the symbols does not matter. If a symbol occurs twice, because it is moving between
-    /// nodes, the entry with more updates counts.
+    /// Selects at most `limit` symbols for each side. The order of the symbols does not matter. If a symbol occurs
+    /// twice, because it is moving between nodes, the entry with more updates counts.
     pub(crate) fn of(mut symbols: Vec<(Symbol, Statistics)>, limit: usize) -> Self {
         symbols.sort_unstable_by(|(one, its), (other, theirs)| one.cmp(other).then(theirs.updates.cmp(&its.updates)));
         symbols.dedup_by(|(next, _), (symbol, _)| next == symbol);
@@ -36,7 +36,8 @@ impl Movers {
     }
 }
 
-/// The first symbols in an order. Symbols with the same change are ordered by name, so that the list is the same on every node.
+/// The first symbols in an order. Symbols with the same change are ordered by name, so that the list is the same on
+/// every node.
 fn first(
     mut symbols: Vec<(Symbol, Statistics)>,
     limit: usize,

@@ -51,7 +51,7 @@ impl DerivedTopicError {
 }
 
 impl DerivedTopic {
-    /// The patterns that neither a catch-all nor own code can take.
+    /// The patterns that neither a catch-all nor custom code can take.
     pub fn reserved_patterns() -> impl Iterator<Item = Pattern> {
         let prefixes = [BARS_PREFIX, STATISTICS_PREFIX].map(|prefix| Pattern::Prefix(prefix.into()));
         prefixes.into_iter().chain([Pattern::Exact(MOVERS.into())])

@@ -2,21 +2,14 @@
 
 use std::collections::HashMap;
 
-use bytes::Bytes;
-use prost::Message as _;
 use serde::{Deserialize, de::DeserializeOwned};
 use tickwire_market::Halt;
 use tickwire_proto::{v1 as pb, v1::subscribe_response::Message};
 
 use super::DerivedTopic;
 
-/// The response for an event, or without one for the join reply.
-pub(super) fn response(name: &str, topic: &DerivedTopic, event: Option<&str>, json: &[u8]) -> Option<Bytes> {
-    let response = pb::SubscribeResponse { topic: name.to_owned(), message: Some(message(topic, event, json)?) };
-    Some(response.encode_to_vec().into())
-}
-
-fn message(topic: &DerivedTopic, event: Option<&str>, json: &[u8]) -> Option<Message> {
+/// The message for an event, or without one for the join reply.
+pub(super) fn message(topic: &DerivedTopic, event: Option<&str>, json: &[u8]) -> Option<Message> {
     Some(match (topic, event) {
         (DerivedTopic::Bars { .. }, None) => Message::Bars(read::<Bars>(json)?.into()),
         (DerivedTopic::Bars { .. }, Some("bar_update")) => Message::BarUpdate(read::<Bar>(json)?.into()),

@@ -4,7 +4,8 @@ use tickwire_market::bars::{AnyBar, BarPrice, Interval};
 
 use crate::quotes::LastImport;
 
-/// How many bars are kept. A client that joins reads older bars from their owner, which takes less time than this many bars of a second.
+/// How many bars are kept. A client that joins reads older bars from their owner, which takes less time than this many
+/// bars of a second.
 const KEPT: usize = 16;
 
 /// The newest bars that were sent, oldest first.
@@ -62,7 +63,8 @@ impl SentBars {
         self.price
     }
 
-    /// The start of the oldest bar that can still change. Late quotes can change the bar before the open one, or create it.
+    /// The start of the oldest bar that can still change. Late quotes can change the bar before the open one, or create
+    /// it.
     pub(super) fn changes_from(&self) -> Option<i64> {
         let newest = self.bars.last()?.start().saturating_sub(self.interval.micros());
         let before = self.bars.iter().rev().nth(1).map(|sent| sent.start());
@@ -70,7 +72,8 @@ impl SentBars {
         [before, open].into_iter().flatten().chain([newest]).min()
     }
 
-    /// Like [`update`](Self::update). After an import, subscribers get its time instead of its bars, except for the newest one.
+    /// Like [`update`](Self::update). After an import, subscribers get its time instead of its bars, except for the
+    /// newest one.
     pub(super) fn update_with(&mut self, import: Option<&LastImport>, read: &[AnyBar]) -> Vec<BarChange> {
         let Some(import) = import.filter(|import| import.version > self.import) else { return self.update(read) };
         self.import = import.version;
@@ -110,7 +113,8 @@ impl SentBars {
         changes
     }
 
-    /// Takes the last bar of a read if its time is over. The bar is complete when two reads agree, because the owner adds prices to bars with a delay.
+    /// Takes the last bar of a read if its time is over. The bar is complete when two reads agree, because the owner
+    /// adds prices to bars with a delay.
     pub(super) fn settle(&mut self, ended: Option<&AnyBar>) -> Option<BarChange> {
         let before = std::mem::replace(&mut self.ended, ended.copied());
         let bar = before.filter(|bar| ended == Some(bar))?;
@@ -131,7 +135,8 @@ impl SentBars {
         self.bars.last().is_some_and(|newest| !newest.is_open)
     }
 
-    /// The newest bars for a client that joins. `read` has older bars; the newest ones are as they were sent, so that the next changes follow.
+    /// The newest bars for a client that joins. `read` has older bars; the newest ones are as they were sent, so that
+    /// the next changes follow.
     pub(super) fn snapshot(&self, read: &[AnyBar], limit: usize) -> Vec<AnyBar> {
         let sent_from = self.bars.first().map_or(i64::MIN, |sent| sent.start());
         let older = read.iter().take_while(|bar| bar.bar.start < sent_from);

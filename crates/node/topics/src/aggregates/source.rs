@@ -38,13 +38,14 @@ const DEADLINE: Duration = Duration::from_secs(2);
 /// The pause before the statistics of a moving symbol are read again.
 const MOVING_PAUSE: Duration = Duration::from_millis(50);
 
-/// How long they are waited for. The waits of a request for many symbols can add up.
+/// How long a request waits for them. It is short, because the waits for many symbols can add up.
 const MOVING_WAIT: Duration = Duration::from_millis(1_200);
 
 /// The most queries of a request. A larger one is divided.
 pub(super) const QUERIES_MAX: usize = 500;
 
-/// For how long the owner adds an older bar to its answers after a correction or a late trade. Nodes ask several times per second.
+/// For how long the owner adds an older bar to its answers after a correction or a late trade. Nodes ask several times
+/// per second.
 const REVISED_US: i64 = 5_000_000;
 
 /// Something that the owner of a symbol computes from its quotes.
@@ -127,7 +128,7 @@ pub struct DerivedSource {
     stale_at: Mutex<BTreeMap<Symbol, Instant>>,
 }
 
-/// Returns the nodes that have left in the last 24 hours, and whose bars are in their own folders.
+/// Returns the nodes that have left in the last 24 hours, and whose bars are in their data directories.
 pub struct AbsentNodes(pub Box<dyn Fn() -> Vec<String> + Send + Sync>);
 
 impl std::fmt::Debug for AbsentNodes {
@@ -171,8 +172,8 @@ impl DerivedSource {
         let mut answers: Vec<BoxFuture<'static, Answered<R>>> = Vec::new();
         for read in reads {
             match query(&read) {
-                _ if let Some(core) = self.quotes.market.upstream() => {
-                    by_owner.entry(Some(core.node().clone())).or_default().push(read);
+                _ if let Some(upstream) = self.quotes.market.upstream() => {
+                    by_owner.entry(Some(upstream.node().clone())).or_default().push(read);
                 }
                 DerivedQuery::Bars(bars) => {
                     let owner = self.quotes.market.owner_elsewhere(&bars.symbol);
@@ -215,7 +216,8 @@ impl DerivedSource {
     pub async fn statistics_of(&self, symbol: &Symbol) -> LastDay {
         let began = Instant::now();
         loop {
-            // The symbol can be moving, and its bars follow it in a moment. An edge node gets the same answer for a refused symbol.
+            // The symbol can be moving, and its bars follow it in a moment. An edge node gets the same answer for a
+            // refused symbol.
             let may_wait = began.elapsed() < MOVING_WAIT && self.quotes.market.upstream().is_none();
             match self.quotes.market.owner_elsewhere(symbol) {
                 None if may_wait && !self.has_statistics(symbol) => {}

@@ -11,9 +11,12 @@ use tickwire_market::Answer;
 use tickwire_pubsub::{Pattern, Topic};
 use tickwire_runtime::telemetry;
 
-use super::{DerivedTopic, DerivedTopics, board::DerivedError, protobuf};
-use crate::reading::{
-    OpenRequest, Opened, Opening, ReadError, ReadParams, ReadPermit, Subject, TopicType, params::read_limit,
+use super::{DerivedTopic, DerivedTopics, protobuf, subscriptions::DerivedError};
+use crate::{
+    reading::GrpcMessage,
+    reading::{
+        OpenRequest, Opened, Opening, ReadError, ReadParams, ReadPermit, Subject, TopicType, params::read_limit,
+    },
 };
 
 /// The default and the maximum number of bars in a join reply.
@@ -41,14 +44,14 @@ impl DerivedTopicType {
             telemetry::refused(error.code(), "join of a derived topic refused", &error);
             ReadError::unavailable(&name, error.code(), error)
         };
-        let joined = self.0.board.lock().join(permit.topic(), &source, limit, Instant::now() + JOIN_TIMEOUT);
+        let joined = self.0.subscriptions.lock().join(permit.topic(), &source, limit, Instant::now() + JOIN_TIMEOUT);
         let snapshot = joined.map_err(&refused)?;
         let guard = ReaderGuard { topics: Arc::clone(&self.0), topic: permit.topic().clone() };
         self.0.joined.notify_one();
         Ok(Answer::Waiting(Box::pin(async move {
             // The sender is only dropped after a panic of the task that reads.
             let snapshot = snapshot.await.unwrap_or(Err(DerivedError::OwnerUnreachable)).map_err(refused)?;
-            Ok(Opened::new(snapshot.reply, snapshot.floor, guard))
+            Ok(Opened::new(snapshot.reply, snapshot.position, guard))
         })))
     }
 }
@@ -76,14 +79,14 @@ impl TopicType for DerivedTopicType {
         true
     }
 
-    fn to_grpc_response(&self, name: &str, event: Option<&str>, json: &Bytes) -> Option<Bytes> {
-        protobuf::response(name, &parse(name).ok()?, event, json)
+    fn to_protobuf(&self, name: &str, event: Option<&str>, json: &Bytes) -> Option<GrpcMessage> {
+        protobuf::message(&parse(name).ok()?, event, json)
     }
 }
 
 impl Drop for ReaderGuard {
     fn drop(&mut self) {
-        self.topics.board.lock().leave(&self.topic);
+        self.topics.subscriptions.lock().leave(&self.topic);
     }
 }
 

@@ -14,14 +14,15 @@ use tickwire_pubsub::{Broadcast, NodeId, PubSub, ticks_every};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-use super::board::{Board, Question};
+use super::views::{FollowedViews, Question};
 
 const INTERVAL: Duration = Duration::from_millis(100);
 
 /// This node writes so many of its own views at a time. Then the answers of other owners have their turn.
 const OWN_VIEWS_AT_ONCE: usize = 128;
 
-/// A view with a step can add up all levels of its book. So an owner gets only so many at a time, apart from the other views.
+/// A view with a step can add up all levels of its book. So an owner gets only so many at a time, apart from the other
+/// views.
 const GROUPED_VIEWS_AT_ONCE: usize = 32;
 
 /// Views that are read together. They wait for no others.
@@ -39,27 +40,27 @@ type Turn = Arc<tokio::sync::Mutex<()>>;
 pub(super) struct Poller {
     market: Market,
     pubsub: PubSub,
-    pub(super) board: Mutex<Board>,
+    pub(super) views: Mutex<FollowedViews>,
     pub(super) has_new_view: Notify,
 }
 
 impl Poller {
     pub(super) fn new(market: Market, pubsub: PubSub) -> Self {
-        Self { market, pubsub, board: Mutex::default(), has_new_view: Notify::new() }
+        Self { market, pubsub, views: Mutex::default(), has_new_view: Notify::new() }
     }
 
     /// Runs until cancelled. Only this task publishes, which keeps the order.
     pub(super) async fn run(self: Arc<Self>, cancel: CancellationToken) {
-        self.board.lock().forget_questions();
+        self.views.lock().forget_questions();
         let mut ticks = ticks_every(INTERVAL);
         let mut requests = FuturesUnordered::new();
         let mut turns = HashMap::<Queue, Turn>::new();
         loop {
-            let is_idle = self.board.lock().is_empty();
+            let is_idle = self.views.lock().is_empty();
             let questions = tokio::select! {
                 () = cancel.cancelled() => return,
                 Some(()) = requests.next() => continue,
-                () = self.has_new_view.notified() => self.board.lock().ask_added(Instant::now()),
+                () = self.has_new_view.notified() => self.views.lock().ask_added(Instant::now()),
                 _ = ticks.tick(), if !is_idle => self.begin_round(),
             };
             turns.retain(|_, turn| Arc::strong_count(turn) > 1);
@@ -73,9 +74,9 @@ impl Poller {
     fn begin_round(&self) -> Vec<Question> {
         point(Unit::Upkeep, || "views of books");
         let now = Instant::now();
-        let expired = self.board.lock().expire(now);
+        let expired = self.views.lock().expire(now);
         self.publish(&expired);
-        self.board.lock().ask_all(now)
+        self.views.lock().ask_all(now)
     }
 
     fn by_queue(&self, questions: Vec<Question>) -> HashMap<Queue, Vec<Question>> {
@@ -105,7 +106,7 @@ impl Poller {
         let answers = self.market.read_books(owner, &queries).await;
         let now = Instant::now();
         let answered = questions.iter().zip(answers);
-        let changed = answered.filter_map(|(question, answer)| self.board.lock().answer(question, answer, now));
+        let changed = answered.filter_map(|(question, answer)| self.views.lock().answer(question, answer, now));
         self.publish(&changed.collect::<Vec<_>>());
     }
 

@@ -10,8 +10,11 @@ use tickwire_market::{Answer, Market, StaleReason, State};
 use tickwire_pubsub::{Pattern, PubSub, Topic};
 use tickwire_runtime::{lifecycle::Lifecycle, telemetry};
 
-use super::{EVENT, ViewName, board::TooManyViews, polling::Poller, wire};
-use crate::reading::{OpenRequest, Opened, Opening, ReadError, ReadPermit, Subject, TopicType, Updates};
+use super::{EVENT, ViewName, polling::Poller, views::TooManyViews, wire};
+use crate::{
+    reading::GrpcMessage,
+    reading::{OpenRequest, Opened, Opening, ReadError, ReadPermit, Subject, TopicType, Updates},
+};
 
 #[derive(Debug)]
 pub struct BookTopicType(Arc<Poller>);
@@ -34,20 +37,20 @@ impl BookTopicType {
 
     fn join(&self, permit: &ReadPermit) -> Result<Opening, ReadError> {
         let name = ViewName::parse(permit.name())?;
-        let joined = self.0.board.lock().join(permit.topic(), name, Instant::now());
+        let joined = self.0.views.lock().join(permit.topic(), name, Instant::now());
         let mut newest = joined.map_err(|error| {
             telemetry::refused(TooManyViews::CODE, "view of a book refused", &error);
             ReadError::unavailable(permit.name(), TooManyViews::CODE, error)
         })?;
         let guard = ReaderGuard { poller: Arc::clone(&self.0), topic: permit.topic().clone() };
-        if let Some((view, floor)) = newest.borrow().clone() {
-            return Ok(Answer::Ready(Ok(Opened::new(view, floor, guard))));
+        if let Some((view, position)) = newest.borrow().clone() {
+            return Ok(Answer::Ready(Ok(Opened::new(view, position, guard))));
         }
         self.0.has_new_view.notify_one();
         Ok(Answer::Waiting(Box::pin(async move {
             let first = newest.wait_for(Option::is_some).await.ok().and_then(|newest| newest.clone());
-            let (view, floor) = first.expect("the guard keeps the view");
-            Ok(Opened::new(view, floor, guard))
+            let (view, position) = first.expect("the guard keeps the view");
+            Ok(Opened::new(view, position, guard))
         })))
     }
 }
@@ -76,13 +79,13 @@ impl TopicType for BookTopicType {
         Some((EVENT, Value::Object(view).to_string().into()))
     }
 
-    fn to_grpc_response(&self, name: &str, _: Option<&str>, json: &Bytes) -> Option<Bytes> {
-        wire::response(name, json)
+    fn to_protobuf(&self, _: &str, _: Option<&str>, json: &Bytes) -> Option<GrpcMessage> {
+        wire::message(json)
     }
 }
 
 impl Drop for ReaderGuard {
     fn drop(&mut self) {
-        self.poller.board.lock().leave(&self.topic);
+        self.poller.views.lock().leave(&self.topic);
     }
 }

@@ -1,7 +1,5 @@
 //! Views as messages of `Subscribe`.
 
-use bytes::Bytes;
-use prost::Message as _;
 use serde::Deserialize;
 use tickwire_proto::{v1 as pb, v1::subscribe_response::Message};
 
@@ -20,11 +18,11 @@ struct View {
     source: String,
 }
 
-pub(super) fn response(topic: &str, json: &[u8]) -> Option<Bytes> {
+pub(super) fn message(json: &[u8]) -> Option<Message> {
     let View { symbol, bids, asks, book_seq, ts, status, reason, crossed, incomplete, source } =
         serde_json::from_slice(json).ok()?;
     let [bids, asks] =
         [bids, asks].map(|side| side.into_iter().map(|[price, size]| pb::Level { price, size }).collect());
     let book = pb::Book { symbol, bids, asks, book_seq, ts, status, reason, crossed, incomplete, source };
-    Some(pb::SubscribeResponse { topic: topic.to_owned(), message: Some(Message::Book(book)) }.encode_to_vec().into())
+    Some(Message::Book(book))
 }

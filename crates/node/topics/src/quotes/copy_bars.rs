@@ -78,7 +78,8 @@ impl Quotes {
         let (own, of_copy, of_original) =
             join3(source.read_own(request), self.progress(&copy, delay), self.progress(&original, delay)).await;
         let mut own = own?;
-        let (Some(of_copy), Some(of_original)) = (of_copy?, of_original?) else { return Ok(own) };
+        let of_copy = of_copy?;
+        let of_original = of_original?;
 
         let hours = self.sessions.hours(&copy);
         let shown_us = self.market.shown_time(delay);
@@ -109,7 +110,7 @@ impl Quotes {
         }
 
         // The original may have accepted prices since the first answer, and its bars may have them.
-        let Some(of_original) = self.progress(&original, delay).await? else { return Ok(own) };
+        let of_original = self.progress(&original, delay).await?;
         let closed = ClosedBars { price: past.price, original: &of_original, ..closed };
         let open = closed.incomplete_bar(&own.bars, &past.bars);
         own.missing.extend(past.missing);
@@ -131,8 +132,7 @@ impl Quotes {
         Ok(own)
     }
 
-    /// `None` if the owner is of an earlier release.
-    async fn progress(&self, symbol: &Symbol, delay: Duration) -> Result<Option<Progress>, CallError> {
+    async fn progress(&self, symbol: &Symbol, delay: Duration) -> Result<Progress, CallError> {
         let began = Instant::now();
         let request = ReadCopyProgress { symbol: symbol.clone(), delay };
         loop {
@@ -141,8 +141,7 @@ impl Quotes {
                 None => Ok(self.market.progress(symbol, delay)),
             };
             match answer {
-                Ok(Some(progress)) => return Ok(Some(progress)),
-                Err(CallError::NotUnderstood) => return Ok(None),
+                Ok(Some(progress)) => return Ok(progress),
                 _ if began.elapsed() < DEADLINE => tokio::time::sleep(RETRY_PAUSE).await,
                 Ok(None) => return Err(CallError::Request(RequestError::Timeout)),
                 Err(error) => return Err(error),

@@ -94,7 +94,8 @@ impl LastImport {
 #[derive(Debug, Default)]
 pub struct ImportedList {
     all: RwLock<BTreeMap<SeriesName, Imported>>,
-    /// The series in the memory of this node, with their versions. The version is 0 if rows may be missing. It is locked before `all`.
+    /// The series in the memory of this node, with their versions. The version is 0 if rows may be missing. It is
+    /// locked before `all`.
     pub loaded: Mutex<BTreeMap<SeriesName, u64>>,
 }
 

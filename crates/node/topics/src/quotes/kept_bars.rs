@@ -1,4 +1,4 @@
-//! The bars that an edge node has read from the core. It serves them while the line is cut.
+//! The bars that an edge node has read from the core cluster. It serves them during an outage.
 
 use std::collections::BTreeMap;
 

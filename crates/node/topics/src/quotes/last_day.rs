@@ -32,7 +32,7 @@ pub struct LastDay {
 #[derive(Debug)]
 pub(crate) struct OwnSummary {
     pub(crate) summary: SymbolSummary,
-    /// Whether its days are marked because a store that is not read yet may have later ones.
+    /// Whether its days are flagged with `gap`, because a store that has not been read yet may have newer ones.
     pub(crate) is_doubtful: bool,
 }
 

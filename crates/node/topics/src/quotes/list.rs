@@ -8,10 +8,10 @@ use tickwire_pubsub::{MemberState, NodeId, requests::NodeAnswer};
 use super::{DEADLINE, LastDay, MayRead, Quotes, RETRY_PAUSE, wire::ListQuotes};
 
 /// The smallest number of quotes to request from a node, about 10 KiB.
-const SHARE_MIN: usize = 32;
+const PER_NODE_MIN: usize = 32;
 
-/// The smallest page from which the quotes for a site are picked.
-const SITE_PAGE_MIN: usize = 250;
+/// The smallest page from which the quotes for an edge node are picked.
+const EDGE_PAGE_MIN: usize = 250;
 
 /// The latest quote of a symbol, with its last 24 hours.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -38,17 +38,17 @@ impl Quotes {
             .collect()
     }
 
-    /// The latest quotes of all nodes, sorted by symbol: at most `limit` after the symbol `after`. Nodes that do not answer are added to
-    /// `missing`, and nodes in `missing` are not asked.
+    /// The latest quotes of all nodes, sorted by symbol: at most `limit` after the symbol `after`. Nodes that do not
+    /// answer are added to `missing`, and nodes in `missing` are not asked.
     pub async fn list(&self, after: Option<String>, limit: usize, missing: &mut BTreeSet<NodeId>) -> QuotesPage {
         // Symbols are spread evenly over the nodes, so this requests only about as many quotes as are needed.
         let nodes = self.peers.view().members().len().max(1);
-        let share = (2 * limit / nodes).max(SHARE_MIN).min(limit);
-        let request = ListQuotes { after: after.clone(), limit: share };
+        let per_node = (2 * limit / nodes).max(PER_NODE_MIN).min(limit);
+        let request = ListQuotes { after: after.clone(), limit: per_node };
         let others = self.ask_until_stable(missing, &request).await;
-        // An edge node has only a part of the core's list, without statistics.
+        // An edge node has only a part of the core cluster's list, without statistics.
         let has_all = self.market.upstream().is_some() && others.iter().any(|other| other.answer.is_ok());
-        let mut lists = Vec::from_iter((!has_all).then(|| self.own_quotes(after.as_deref(), share)));
+        let mut lists = Vec::from_iter((!has_all).then(|| self.own_quotes(after.as_deref(), per_node)));
         for NodeAnswer { node, answer, .. } in others {
             match answer {
                 Ok(quotes) => lists.push(quotes),
@@ -58,7 +58,7 @@ impl Quotes {
                 }
             }
         }
-        let mut page = merge(lists, share, limit);
+        let mut page = merge(lists, per_node, limit);
         let now = Moment::now().unix_us;
         for quote in &mut page.quotes {
             self.sessions.renew(&mut quote.statistics.session, &quote.latest.symbol, now);
@@ -66,8 +66,9 @@ impl Quotes {
         page
     }
 
-    /// The quotes of all nodes that a site may read. A short list would be taken for the end, so it is filled.
-    pub(super) async fn list_for_site(
+    /// The quotes of all nodes that an edge node may read. It takes a short list for the last one, so this reads
+    /// pages until the list is full.
+    pub(super) async fn list_for_edge_node(
         self: Arc<Self>,
         mut after: Option<String>,
         limit: usize,
@@ -75,7 +76,7 @@ impl Quotes {
     ) -> Vec<LatestWithStatistics> {
         let (mut quotes, mut missing) = (Vec::new(), BTreeSet::new());
         while quotes.len() < limit {
-            let page = self.list(after, limit.max(SITE_PAGE_MIN), &mut missing).await;
+            let page = self.list(after, limit.max(EDGE_PAGE_MIN), &mut missing).await;
             after = page.quotes.last().filter(|_| !page.is_last).map(|quote| quote.latest.symbol.to_string());
             quotes.extend(page.quotes.into_iter().filter(|quote| may_read(&quote.latest.symbol.ticker_topic())));
             if after.is_none() {
@@ -86,7 +87,8 @@ impl Quotes {
         quotes
     }
 
-    /// Asks the other nodes, and asks again if one of them left in between: it may have moved its symbols to a node that had answered before.
+    /// Asks the other nodes, and asks again if one of them left in between: it may have moved its symbols to a node
+    /// that had answered before.
     async fn ask_until_stable(
         &self,
         missing: &BTreeSet<NodeId>,
@@ -106,10 +108,10 @@ impl Quotes {
     }
 }
 
-/// Merges the lists of all nodes. Each list has the first `share` symbols of its node.
-fn merge(lists: Vec<Vec<LatestWithStatistics>>, share: usize, limit: usize) -> QuotesPage {
+/// Merges the lists of all nodes. Each list has the first `per_node` symbols of its node.
+fn merge(lists: Vec<Vec<LatestWithStatistics>>, per_node: usize, limit: usize) -> QuotesPage {
     // A full list may continue, so the merged list is complete only up to the end of the shortest full one.
-    let full = lists.iter().filter(|list| list.len() >= share);
+    let full = lists.iter().filter(|list| list.len() >= per_node);
     let known_to = full.filter_map(|list| list.last()).map(|last| last.latest.symbol.clone()).min();
     let mut quotes: Vec<_> = lists.into_iter().flatten().collect();
     // While a symbol moves, two nodes may have it. The higher stamp is newer.
@@ -139,6 +141,7 @@ mod tests {
             stamp: Stamp { seq, ..Stamp::default() },
             status: Status { state: State::Ok, since_us: 0 },
             age: Duration::ZERO,
+            halt: None,
         };
         LatestWithStatistics { latest, statistics: LastDay::default() }
     }
@@ -146,8 +149,8 @@ mod tests {
     #[test]
     fn lists_are_merged_by_name_and_the_newer_value_wins() {
         let lists = || vec![vec![latest("A", 1), latest("C", 3)], vec![latest("B", 1), latest("C", 4)], Vec::new()];
-        let shown = |share, limit| {
-            let QuotesPage { quotes, is_last } = merge(lists(), share, limit);
+        let shown = |per_node, limit| {
+            let QuotesPage { quotes, is_last } = merge(lists(), per_node, limit);
             let quotes: Vec<_> =
                 quotes.iter().map(|it| format!("{}{}", it.latest.symbol, it.latest.stamp.seq)).collect();
             (quotes.join(" "), is_last)

@@ -1,4 +1,5 @@
-//! A vendor's file often has trades where the feed has only quotes, or the reverse. The chart then shows the imported past of the other series.
+//! A vendor's file often has trades where the feed has only quotes, or the reverse. The chart then shows the imported
+//! past of the other series.
 
 use tickwire_market::{
     Symbol,

@@ -1,4 +1,4 @@
-//! Has nodes read a symbol again from its owner.
+//! Makes nodes read a symbol again from its owner.
 
 use std::time::Duration;
 
@@ -37,8 +37,8 @@ impl Quotes {
     }
 }
 
-/// Gets missing updates of a symbol from its owner. A node without subscribers of the symbol stores nothing, and reports the position that the
-/// owner has.
+/// Gets missing updates of a symbol from its owner. A node without subscribers of the symbol stores nothing, and
+/// reports the position that the owner has.
 async fn refresh(market: &Market, symbol: &Symbol) -> Refreshed {
     let position = |stamp: Stamp| StreamPosition { epoch: stamp.epoch.tag().as_str().to_owned(), seq: stamp.seq };
     let (before, after) = market.refresh(symbol).await;

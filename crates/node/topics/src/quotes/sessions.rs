@@ -48,7 +48,7 @@ impl Sessions {
         self.at(symbol, now_us).map(|known| known.state)
     }
 
-    /// Replaces a state that is absent because the owner is an older node, or outdated because a site has lost its line.
+    /// Replaces a state that is absent or outdated, as it can be at an edge node during an outage.
     pub fn renew(&self, state: &mut Option<SessionState>, symbol: &Symbol, now_us: i64) {
         let is_valid = |state: &SessionState| state.next_us.is_none_or(|next| now_us - SETTLE_US < next);
         *state = state.take().filter(is_valid).or_else(|| self.state(symbol, now_us));
@@ -110,7 +110,8 @@ impl Quotes {
         end <= self.sessions.time_of(symbol, now_us) && self.feed_time(symbol).is_none_or(|time| end <= time)
     }
 
-    /// The time that the feed of a symbol has reached: the time of its latest value, plus its age. Recordings and delayed feeds are behind the clock.
+    /// The time that the feed of a symbol has reached: the time of its latest value, plus its age. Recordings and
+    /// delayed feeds are behind the clock.
     fn feed_time(&self, symbol: &Symbol) -> Option<i64> {
         #[derive(Deserialize)]
         struct Times {

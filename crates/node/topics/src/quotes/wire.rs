@@ -1,4 +1,5 @@
-//! The requests for quotes and bars, in protobuf. Large answers use the bulk lane, so that they do not delay interest and claims.
+//! The requests for quotes and bars, in protobuf. Large answers use the bulk lane, so that they do not delay interest
+//! and claims.
 
 use std::time::Duration;
 
@@ -185,6 +186,7 @@ fn latest_from_wire(latest: pb::server_quotes::Latest) -> Option<LatestWithStati
         stamp: stamp_from_wire(&latest.stamp?).ok()?,
         status: Status { state, since_us: latest.since_us },
         age: Duration::from_micros(latest.age_us),
+        halt: statistics.halt.clone(),
     };
     Some(LatestWithStatistics { latest, statistics })
 }

@@ -27,19 +27,20 @@ pub struct Catalog {
     pub named: Vec<Arc<dyn TopicType>>,
 }
 
-/// The topic types that serve the kinds of `[[channel]]` entries.
+/// The topic types that serve the kinds of channel rules (`[[channel]]`).
 #[derive(Debug)]
 pub struct EntryTopicTypes {
     pub tickers: Arc<dyn TopicType>,
     pub states: Arc<dyn TopicType>,
     pub rooms: Arc<dyn TopicType>,
-    /// The rooms of operators. Unlike other rooms, they are local at a site.
+    /// The rooms of operators. Unlike other rooms, they do not reach from an edge node to the core cluster.
     pub events: Arc<dyn TopicType>,
     pub occupancy: Arc<dyn TopicType>,
     pub messages: Arc<dyn TopicType>,
 }
 
-/// The proof that a reader may read a topic. Only the [`Catalog`] creates one. The guard of the topic has not been asked yet.
+/// The proof that a reader may read a topic. Only the [`Catalog`] creates one. If the topic has a guard
+/// script, that must still be asked.
 #[derive(Debug, Clone)]
 pub struct ReadPermit {
     topic_type: Arc<dyn TopicType>,
@@ -64,13 +65,13 @@ impl Catalog {
     }
 
     /// # Errors
-    /// If there is no such topic, or the reader has no right to it.
+    /// If there is no such topic, or the reader may not read it.
     pub fn permit(&self, settings: &ActiveSettings, reader: Actor<'_>, name: &str) -> Result<ReadPermit, ReadError> {
         let route = settings.route_of(name).ok_or_else(|| ReadError::unmatched(name))?;
         self.permit_on(settings, route, reader, name)
     }
 
-    /// The same for a door that knows the route.
+    /// The same for a protocol that knows the route.
     pub fn permit_on(
         &self,
         settings: &ActiveSettings,
@@ -83,7 +84,8 @@ impl Catalog {
         Ok(permit)
     }
 
-    /// The same for a device. The session of a device keeps a subscription to any symbol, so call [`check_symbol`](Self::check_symbol) later.
+    /// The same for a device. The session of a device keeps a subscription to any symbol, so call
+    /// [`check_symbol`](Self::check_symbol) later.
     pub fn permit_device(
         &self,
         settings: &ActiveSettings,
@@ -103,7 +105,7 @@ impl Catalog {
         Ok(permit)
     }
 
-    /// The same for a reader that means the topic type, even if an entry owns the name.
+    /// The same, but the name goes to its topic type even if a channel rule also matches it.
     pub fn permit_topic_type(
         &self,
         settings: &ActiveSettings,
@@ -114,10 +116,11 @@ impl Catalog {
         self.permit_on(settings, route, reader, name)?.with_alias()
     }
 
-    /// The same for own code. It also reads its own topics and states, and market data that no entry offers to clients.
+    /// The same for custom code. It can also read its own topics and states, and market data that no channel rule
+    /// offers to clients.
     pub fn permit_program(&self, settings: &ActiveSettings, name: &str) -> Result<ReadPermit, ReadError> {
         let permit = match settings.route_of(name) {
-            // The broadcasts of own channels follow the rules of local rooms.
+            // The broadcasts of custom channels follow the rules of local rooms.
             Some(Route::UserCode(_)) => ReadPermit::new(&self.entries.events, name)?,
             _ if name.starts_with(TICKER_PREFIX) => ReadPermit::new(&self.entries.tickers, name)?,
             _ if name.starts_with(OWN_STATE_PREFIX) => ReadPermit::new(&self.entries.states, name)?,
@@ -128,7 +131,7 @@ impl Catalog {
         Ok(permit)
     }
 
-    /// The ticker of a symbol for a part of the server, which needs no entry for it.
+    /// The ticker of a symbol for a part of the server, which needs no channel rule for it.
     pub fn permit_ticker(&self, symbol: &Symbol) -> ReadPermit {
         ReadPermit {
             topic_type: Arc::clone(&self.entries.tickers),
@@ -148,7 +151,8 @@ impl Catalog {
         Ok(())
     }
 
-    /// Checks only the right. Unlike a permit, this also covers documents and own channels, which have no topic type.
+    /// Checks only the permission. Unlike a permit, this also covers documents and custom channels, which have no topic
+    /// type.
     pub fn check_right(
         &self,
         settings: &ActiveSettings,
@@ -208,11 +212,11 @@ impl Catalog {
     }
 }
 
-/// Checks the names that a topic of a topic type depends on. The refusal tells the reader which of them is missing.
+/// Checks the permissions that a topic's subject requires. The refusal names the one that the reader lacks.
 #[inline(never)]
 fn check_subject(settings: &ActiveSettings, reader: Actor<'_>, subject: &Subject, name: &str) -> Result<(), ReadError> {
     let check_ticker = |ticker: &str| match settings.channel_of(ticker) {
-        Some(entry) => check_read(settings, settings.entry_gate(entry, ticker), reader, ticker),
+        Some(channel) => check_read(settings, settings.entry_gate(channel, ticker), reader, ticker),
         None => Err(ReadError::unmatched(name)),
     };
     let check_grant = |topic: &str| check_read(settings, settings.topic_type_gate(topic), reader, topic);
@@ -245,7 +249,8 @@ impl ReadPermit {
         Ok(Self { topic_type: Arc::clone(topic_type), name, alias: None, original: None, symbol })
     }
 
-    /// Reads on a hidden topic. A catch-all can give the plain name to other clients, which lack the right.
+    /// Moves the messages to an internal topic. A catch-all channel rule may let other clients join the plain name,
+    /// and they must not receive these messages.
     fn with_alias(self) -> Result<Self, ReadError> {
         let alias = Topic::new(&format!("{INTERNAL_PREFIX}{INTERNAL_PREFIX}{DEVICE_PREFIX}{}", self.name));
         Ok(Self { alias: Some(alias.map_err(|_| ReadError::unmatched(&self.name))?), ..self })

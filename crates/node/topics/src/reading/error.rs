@@ -1,4 +1,4 @@
-//! The reasons for which a topic is not read. Each door turns them into the refusals of its protocol.
+//! The reasons for which a topic is not read. Each protocol turns them into its own refusals.
 
 use std::fmt::Display;
 
@@ -43,7 +43,7 @@ pub enum ReadError {
     /// With the topic of the delayed copy, if the reader may read that.
     #[error("{topic:?}: {cause}{}", copy_hint(.copy.as_deref()))]
     Denied { topic: String, cause: AuthError, copy: Option<Topic> },
-    /// It has been counted and logged.
+    /// A guard script has refused the reader. The refusal is already counted and logged.
     #[error("{topic:?}: {cause}")]
     Guard { topic: Topic, cause: GuardRefusal },
 }

@@ -1,7 +1,8 @@
-//! The one way in which all doors read topics.
+//! How all protocols read a topic.
 //!
-//! A door asks the [`Catalog`] for a [`ReadPermit`], subscribes to the permit's topic, opens it, sends the first value, and starts the subscription
-//! at the floor. The [`TopicType`] of the topic does everything that depends on its kind.
+//! A protocol asks the [`Catalog`] for a [`ReadPermit`], subscribes to the permit's topic, and opens it. It sends the
+//! first value, and then the messages after that value's stream position. Because it subscribed first, it misses
+//! nothing. Everything that depends on the kind of topic is behind [`TopicType`].
 
 mod catalog;
 mod error;
@@ -20,7 +21,7 @@ pub use self::{
     params::ReadParams,
     reload::Reload,
     topic_type::{
-        Form, Hold, Interrupt, OpenRequest, Opened, Opening, Subject, TopicType, Updates, is_quote, wait_for,
+        Form, Interrupt, OpenRequest, Opened, Opening, Subject, TopicLease, TopicType, Updates, is_quote, wait_for,
         with_delay,
     },
     versions::{ALLOW_DELAYED, SymbolRefusal, Version},

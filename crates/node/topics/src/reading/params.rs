@@ -9,7 +9,7 @@ use tickwire_market::Since;
 /// The longest interval between two updates that a client can request. An older value is of no use as a price.
 pub const MAX_RATE_LONGEST: Duration = Duration::from_secs(60);
 
-/// The wishes of a reader.
+/// The options with which a reader opens a topic.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ReadParams {
     /// The position of a returning reader.

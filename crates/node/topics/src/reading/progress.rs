@@ -1,8 +1,8 @@
 //! How far a client is behind: operators see its [`Backlog`], and the client can ask for a clock.
 //!
-//! The node cannot see what waits in the network, in a proxy or in the client. So the clock travels behind the data,
-//! and says by how much the client's copy has advanced in time. The client compares that with its own clock, which need
-//! not be synchronised.
+//! The node cannot see what waits in the network, in a proxy or in the client. So it sends `clock` messages in the same
+//! stream as the data. Each says how much time the data since the previous one covers. If more time than that has
+//! passed at the client, it is falling behind. The two clocks need not be synchronised for this.
 
 use std::{
     pin::Pin,
@@ -29,7 +29,7 @@ pub fn after_greeting<T>(greeting: T, rest: impl Stream<Item = T>) -> impl Strea
     stream::iter([greeting]).chain(stream::once(later).flatten())
 }
 
-/// The rounds of one watchlist or stream.
+/// The backlog and the optional clock of one watchlist or stream.
 #[derive(Debug)]
 pub struct Progress {
     backlog: Backlog,
@@ -44,7 +44,7 @@ pub struct Advance {
 
 #[derive(Debug)]
 struct Clock {
-    /// The time that the client knows.
+    /// The time up to which the client has been sent `clock` messages.
     told: Instant,
     /// All that was due at this time has been sent.
     reached: Instant,
@@ -62,7 +62,7 @@ impl Progress {
         &self.backlog
     }
 
-    /// Notes that all which was due at some time is on its way. `time` is called only if the clock needs it.
+    /// Notes that everything that was due up to `time` has been sent. `time` is called only if the clock needs it.
     pub(crate) fn reach(&mut self, now: Instant, time: impl FnOnce() -> Instant) {
         if let Some(clock) = self.clock.as_mut().filter(|clock| clock.told + CLOCK_INTERVAL <= now) {
             clock.reached = time();

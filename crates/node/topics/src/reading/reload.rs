@@ -27,7 +27,7 @@ pub struct Reload<'a> {
     pub now: &'a ActiveSettings,
 }
 
-/// What is settled when a subscription opens, apart from the right to it.
+/// The properties of a subscription that cannot change while it is open.
 #[derive(Debug, PartialEq, Eq)]
 struct Terms<'a> {
     provider: Provider,
@@ -39,8 +39,8 @@ struct Terms<'a> {
 /// What serves a topic. The readers of one provider must not get the messages of another.
 #[derive(Debug, PartialEq, Eq)]
 enum Provider {
-    /// Its position among the entries does not matter.
-    Entry(Discriminant<ChannelKind>),
+    /// Only its kind matters, so the rules can be reordered.
+    ChannelRule(Discriminant<ChannelKind>),
     /// A list gets the field `delay` only when it opens.
     Watchlist {
         has_delays: bool,
@@ -49,7 +49,8 @@ enum Provider {
 }
 
 impl Reload<'_> {
-    /// Whether a Phoenix channel continues. It checks its client's messages with the gate of its join.
+    /// Whether a Phoenix channel continues. It keeps the write permission that it got when it joined, so it must end
+    /// if the client loses that.
     pub fn keeps_join(self, client: &Principal, topic: &str) -> bool {
         let client = Actor::Client(client);
         let may_send = |settings: &ActiveSettings| settings.authorize(client, Action::Send, topic).is_ok();
@@ -74,7 +75,7 @@ impl Reload<'_> {
     fn terms<'s>(self, settings: &'s ActiveSettings, route: Route, name: &str) -> Terms<'s> {
         let provider = match route {
             Route::Channel(index) | Route::CoreRoom(index) => {
-                Provider::Entry(discriminant(&settings.channels[index].rule.kind))
+                Provider::ChannelRule(discriminant(&settings.channels[index].rule.kind))
             }
             Route::Watchlist => Provider::Watchlist { has_delays: settings.has_delays },
             other => Provider::Other(other),
@@ -82,7 +83,7 @@ impl Reload<'_> {
 
         Terms {
             provider,
-            guard: settings.entry_on(route).and_then(|entry| entry.guard.as_ref()),
+            guard: settings.entry_on(route).and_then(|channel| channel.guard.as_ref()),
             delay: self.symbol_in(route, name).and_then(|symbol| settings.delay_of(&symbol)),
         }
     }

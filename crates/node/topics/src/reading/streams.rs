@@ -1,5 +1,5 @@
-//! Event streams (SSE) and gRPC subscriptions. Each topic begins with a snapshot, then its messages follow. A slow reader gets the newest update
-//! of a symbol instead of all updates.
+//! Event streams (SSE) and gRPC subscriptions. Each topic begins with a snapshot, then its messages follow. A slow
+//! reader gets the newest update of a symbol instead of all updates.
 
 use std::{
     collections::HashSet,
@@ -36,18 +36,19 @@ use tokio::time::Sleep;
 use tokio_util::sync::WaitForCancellationFutureOwned;
 
 use super::{
-    Catalog, Form, Hold, Opened, ReadError, ReadParams, ReadPermit, Reload, TOPICS_COUNTED, TOPICS_MAX, Updates,
+    Catalog, Form, Opened, ReadError, ReadParams, ReadPermit, Reload, TOPICS_COUNTED, TOPICS_MAX, TopicLease, Updates,
     Version,
     progress::{Advance, Progress},
 };
 
-/// How many room messages may wait for a slow reader. They cannot be merged, so a stream with more of them is closed.
+/// How many room messages may wait for a slow reader. They cannot be conflated, so a stream with more of them is
+/// closed.
 const LOSSLESS_MAX: usize = 1_024;
 
 /// Why the server closes a stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StreamEnd {
-    /// Too many messages that cannot be merged are waiting for the reader.
+    /// Too many messages that cannot be conflated are waiting for the reader.
     SlowConsumer,
     TokenExpired,
     Revoked(RightsEnd),
@@ -114,7 +115,7 @@ impl StreamRegistry {
         self.readers.close();
     }
 
-    /// Has each stream authorized with the current settings, even if it has no message.
+    /// Wakes all streams, so that idle ones are also authorized with the current settings.
     pub fn reauthorize(&self) {
         self.readers.wake_all();
     }
@@ -133,7 +134,8 @@ impl StreamRegistry {
         wrong_names.into_iter().next().map_or(Ok(topics), Err)
     }
 
-    /// Like [`readable_topics`](Self::readable_topics), but returns the errors of [wrong names](ReadError::wrong_name) beside the other topics.
+    /// Like [`readable_topics`](Self::readable_topics), but returns the errors of [wrong names](ReadError::wrong_name)
+    /// beside the other topics.
     ///
     /// # Errors
     /// If there is no existing topic or too many, or one of them may not be read.
@@ -180,22 +182,23 @@ pub struct StreamSubscription {
     transport: &'static str,
     min_interval: Option<Duration>,
     expires_at: Option<Instant>,
-    rights: Option<RightsWatch>,
-    /// The session of the user, and its end by the limit.
+    revocation: Option<RightsWatch>,
+    /// The session of the user, and a future that resolves when the limit on sessions ends it.
     session: Option<(Arc<UserSession>, Pin<Box<WaitForCancellationFutureOwned>>)>,
     retires_at: Option<Instant>,
     /// After how much silence the stream sends a keep-alive.
     keep_alive: Option<Duration>,
     /// When the last messages or the last keep-alive were sent.
     active_at: Instant,
-    /// Wakes the stream at the first time at which it has to act without a message. It is not moved with each message; see `wake_at`.
+    /// Wakes the stream at the first time at which it has to act without a message. It is not moved with each message;
+    /// see `wake_at`.
     timer: Option<Pin<Box<Sleep>>>,
     /// The client as guards see it. `None` if guards do not check it.
     client: Option<Box<GuardedClient>>,
     grants: Box<Grants>,
-    holds: Vec<Hold>,
+    leases: Vec<TopicLease>,
     /// The positions of first values, while older messages of their topics may still arrive.
-    floors: HashMap<Topic, Stamp>,
+    first_positions: HashMap<Topic, Stamp>,
     interruption: OnceLock<Arc<Interruption>>,
     /// `None` if no client reads the messages directly.
     progress: Option<Progress>,
@@ -268,7 +271,7 @@ impl StreamSubscription {
             transport,
             min_interval,
             expires_at: principal.and_then(gate::expiry),
-            rights: principal.and_then(|principal| registry.settings.watch_rights(principal)),
+            revocation: principal.and_then(|principal| registry.settings.watch_rights(principal)),
             retires_at: registry.limiter.retires_at(),
             session: None,
             keep_alive: None,
@@ -284,8 +287,8 @@ impl StreamSubscription {
                 settings: registry.settings.load(),
                 has_new_permits: false,
             }),
-            holds: Vec::new(),
-            floors: HashMap::new(),
+            leases: Vec::new(),
+            first_positions: HashMap::new(),
             interruption: OnceLock::new(),
             progress: None,
             _counted: Counted::new(metrics::STREAMS, "transport", transport),
@@ -304,7 +307,7 @@ impl StreamSubscription {
         self
     }
 
-    /// For a reader that a reload can shut out as a whole. See [`ActiveSettings::admits_device`].
+    /// For a device, which a reload can forbid to connect at all. See [`ActiveSettings::admits_device`].
     pub fn for_device(mut self) -> Self {
         self.grants.is_device = true;
         self
@@ -339,7 +342,7 @@ impl StreamSubscription {
         self.progress = Some(Progress::new(backlogs, recipient, has_clock));
     }
 
-    /// Adds a topic and returns its first value. The stream keeps the hold.
+    /// Adds a topic and returns its first value. The stream keeps the lease.
     ///
     /// # Errors
     /// If a guard refuses the client, or the first value cannot be read.
@@ -350,7 +353,7 @@ impl StreamSubscription {
             let interruption = Arc::clone(self.interruption.get_or_init(Arc::default));
             let expel = Box::new(move || interruption.happen());
             let member = Arc::clone(&settings.fixed.authorizer).follow(script, client, topic, expel).await;
-            self.holds.push(member.map_err(|cause| ReadError::Guard { topic: topic.clone(), cause })?);
+            self.leases.push(member.map_err(|cause| ReadError::Guard { topic: topic.clone(), cause })?);
         }
         let Some(subscription) = self.queue.subscribe(topic) else { return Ok(Opened::default()) };
         let params = ReadParams { since, min_interval: self.min_interval, limit: None };
@@ -359,12 +362,12 @@ impl StreamSubscription {
             Box::new(move || interruption.happen())
         });
         let mut opened = opening.wait().await?;
-        subscription.start(opened.floor);
+        subscription.start(opened.position);
         self.grants.permits.push(permit.clone());
         self.grants.has_new_permits = true;
-        self.holds.extend(opened.hold.take());
-        if let Some(floor) = opened.floor.filter(|_| permit.topic_type().updates() != Updates::Quotes) {
-            self.floors.insert(topic.clone(), floor);
+        self.leases.extend(opened.lease.take());
+        if let Some(position) = opened.position.filter(|_| permit.topic_type().updates() != Updates::Quotes) {
+            self.first_positions.insert(topic.clone(), position);
         }
         Ok(opened)
     }
@@ -382,8 +385,8 @@ impl StreamSubscription {
         queued
     }
 
-    /// Takes all waiting messages, or waits for the first one. A panic ends only this stream, because the connection may carry streams of other
-    /// clients.
+    /// Takes all waiting messages, or waits for the first one. A panic ends only this stream, because the connection
+    /// may carry streams of other clients.
     pub fn poll_next(
         &mut self,
         context: &mut Context<'_>,
@@ -400,7 +403,7 @@ impl StreamSubscription {
         polled
     }
 
-    /// The messages of one call are a round of the backlog.
+    /// Polls, and records how long the client takes to accept the messages of each call.
     fn poll_measured(
         &mut self,
         context: &mut Context<'_>,
@@ -433,7 +436,7 @@ impl StreamSubscription {
         if self.expires_at.is_some_and(|time| time <= now) {
             return Poll::Ready(Err(StreamEnd::TokenExpired));
         }
-        if let Some(Poll::Ready(end)) = self.rights.as_ref().map(|rights| rights.poll_end(context)) {
+        if let Some(Poll::Ready(end)) = self.revocation.as_ref().map(|watch| watch.poll_end(context)) {
             return Poll::Ready(Err(StreamEnd::Revoked(end)));
         }
         if self.session.as_mut().is_some_and(|(_, limited)| limited.as_mut().poll(context).is_ready()) {
@@ -473,15 +476,16 @@ impl StreamSubscription {
         Poll::Pending
     }
 
-    /// Removes the messages that the first values already have. The queue does that only for updates. Returns whether a message is left.
+    /// Removes the messages that the first values already have. The queue does that only for updates. Returns whether a
+    /// message is left.
     fn retain_new(&mut self, deliveries: &mut Vec<Delivery>) -> bool {
-        if !self.floors.is_empty() {
+        if !self.first_positions.is_empty() {
             deliveries.retain(|Delivery { message, .. }| {
                 let (Class::Lossless, Some(stamp)) = (message.class, message.stamp) else { return true };
-                let is_old = self.floors.get(&message.topic).is_some_and(|floor| stamp <= *floor);
+                let is_old = self.first_positions.get(&message.topic).is_some_and(|position| stamp <= *position);
                 if !is_old {
                     // All later messages are newer too.
-                    self.floors.remove(&message.topic);
+                    self.first_positions.remove(&message.topic);
                 }
                 !is_old
             });
@@ -499,8 +503,8 @@ impl StreamSubscription {
         let now = self.registry.settings.load();
         let reload = Reload { catalog: &self.registry.catalog, before: settings, now: &now };
         let actor = reader.as_ref().map_or(Actor::Server, Actor::Client);
-        // A token without a user has no watch on its rights.
-        let has_ended = self.rights.is_none() && reader.as_ref().is_some_and(|reader| now.end_of(reader).is_some());
+        // Nothing watches for the revocation of a token without a user, so it is checked here.
+        let has_ended = self.revocation.is_none() && reader.as_ref().is_some_and(|reader| now.end_of(reader).is_some());
         let is_shut_out = *is_device && reader.as_ref().is_some_and(|device| !now.admits_device(device));
         if has_ended || is_shut_out || !permits.iter().all(|permit| reload.keeps_permit(actor, permit)) {
             return false;
@@ -511,8 +515,8 @@ impl StreamSubscription {
         true
     }
 
-    /// Wakes the task at this time. The timer is moved only if it would fire too late: moving it for each message would cost more than the
-    /// message, and an early wake-up costs almost nothing.
+    /// Wakes the task at this time. The timer is moved only if it would fire too late: moving it for each message would
+    /// cost more than the message, and an early wake-up costs almost nothing.
     fn wake_at(&mut self, time: tokio::time::Instant, context: &mut Context<'_>) {
         let timer = self.timer.get_or_insert_with(|| Box::pin(tokio::time::sleep_until(time)));
         if timer.deadline() > time || timer.is_elapsed() {
@@ -529,8 +533,8 @@ impl StreamSubscription {
     }
 }
 
-/// The different topics of a request, and their number. A request of some megabytes may repeat topics or name a million of them, so only as many
-/// as allowed are kept, and counting stops at [`TOPICS_COUNTED`].
+/// The different topics of a request, and their number. A request of some megabytes may repeat topics or name a million
+/// of them, so only as many as allowed are kept, and counting stops at [`TOPICS_COUNTED`].
 fn distinct<'a>(topics: impl Iterator<Item = &'a str>) -> (Vec<&'a str>, usize) {
     let mut known = HashSet::new();
     let mut names = Vec::new();

@@ -9,12 +9,12 @@ use tickwire_pubsub::{Broadcast, Class, Pattern, Role, Stamp, Topic, json::appen
 
 use super::{ReadError, ReadParams, ReadPermit, wire::GrpcMessage};
 
-/// How long a door without a time limit of its own waits for a first value.
+/// How long a protocol without a time limit of its own waits for a first value.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// All topics of one kind. The methods run on the threads of sockets, so they must not block.
 pub trait TopicType: fmt::Debug + Send + Sync {
-    /// The names that the topic type serves without a `[[channel]]` entry.
+    /// The names that the topic type serves without a channel rule.
     fn patterns(&self) -> Vec<(Pattern, Precedence)> {
         Vec::new()
     }
@@ -29,7 +29,8 @@ pub trait TopicType: fmt::Debug + Send + Sync {
         ReadParams::read(json)
     }
 
-    /// Reads the first value. Until the hold is dropped, the topic type publishes the later messages on [`ReadPermit::topic`].
+    /// Reads the first value. Until the lease is dropped, the topic type publishes the later messages on
+    /// [`ReadPermit::topic`].
     fn open(&self, request: OpenRequest<'_>) -> Opening;
 
     /// Removes and returns the messages that were queued while the topic had no reader.
@@ -41,13 +42,15 @@ pub trait TopicType: fmt::Debug + Send + Sync {
         Updates::Changes
     }
 
-    /// Whether [`open`](Self::open) works at an edge node, from copies that the topic type keeps there. Otherwise the core opens the topic for the site.
-    /// A merged message can then overlap the first value of a reader, so applying a change twice must be harmless.
+    /// Whether [`open`](Self::open) works at an edge node, from data that the topic type keeps there.
+    ///
+    /// Otherwise the core cluster opens the topic for the edge node. A conflated message can then overlap the first
+    /// value of a reader, so applying a change twice must be harmless.
     fn has_copies_at_sites(&self) -> bool {
         false
     }
 
-    /// For [`Updates::Views`]: the event and the payload that replace a view when a site loses the core.
+    /// For [`Updates::Views`]: the event and the payload that replace a view when an edge node loses its link.
     fn to_stale(&self, _view: &[u8]) -> Option<(&'static str, Bytes)> {
         None
     }
@@ -56,23 +59,18 @@ pub trait TopicType: fmt::Debug + Send + Sync {
     fn to_protobuf(&self, _name: &str, _event: Option<&str>, _json: &Bytes) -> Option<GrpcMessage> {
         None
     }
-
-    /// The same as an encoded response, for messages with fields that the released types lack.
-    fn to_grpc_response(&self, _name: &str, _event: Option<&str>, _json: &Bytes) -> Option<Bytes> {
-        None
-    }
 }
 
-/// The thing that a topic is about. It decides which right a reader needs.
+/// What a topic is about. This decides which permission a reader needs.
 #[derive(Debug)]
 pub enum Subject {
-    /// The right to the topic itself.
+    /// The permission to read the topic itself.
     Itself,
-    /// The right to the ticker of this symbol. An order book also needs the right to `book:SYMBOL`.
+    /// The permission to read the ticker of this symbol. An order book also needs the one for `book:SYMBOL`.
     Symbol(Symbol),
-    /// The right to all tickers.
+    /// The permission to read all tickers.
     AllSymbols,
-    /// The right to the tickers of all delayed copies.
+    /// The permission to read the tickers of all delayed copies.
     AllCopies,
 }
 
@@ -81,16 +79,16 @@ pub enum Subject {
 pub enum Updates {
     /// Each one replaces the earlier ones.
     Quotes,
-    /// Each one is a whole value with its `status`, as the first value is. A stale one is the [`Role::Snapshot`] of a new epoch, so that no rate
-    /// limit delays it.
+    /// Each one is a whole value with its `status`, like the first value. A stale one is sent as the [`Role::Snapshot`]
+    /// of a new epoch, because no rate limit delays a snapshot.
     Views,
-    /// The reader needs all of them, but a new first value makes up for missed ones.
+    /// The reader needs all of them. If it misses one, it can open the topic again and continue from the first value.
     Changes,
-    /// A new first value lacks missed ones, so a returning reader must name its position.
+    /// The first value does not contain missed ones, so a reader that reconnects must say where it stopped.
     Log,
 }
 
-/// The first value that a door needs. Most topic types return the join reply for all forms.
+/// The first value that a protocol needs. Most topic types return the join reply for all forms.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Form {
     /// The reply to a join or to an HTTP request.
@@ -108,8 +106,8 @@ pub enum Form {
 /// Tells a reader that messages may be missing, so that it opens the topic again.
 pub type Interrupt = Box<dyn Fn() + Send + Sync>;
 
-/// Dropping it ends the interest of a reader.
-pub type Hold = Box<dyn fmt::Debug + Send + Sync>;
+/// Keeps a topic published for one reader, until it is dropped.
+pub type TopicLease = Box<dyn fmt::Debug + Send + Sync>;
 
 /// A reader that is subscribed to its topic, and needs the first value.
 pub struct OpenRequest<'a> {
@@ -121,19 +119,20 @@ pub struct OpenRequest<'a> {
     pub new_interrupt: &'a (dyn Fn() -> Interrupt + Sync),
 }
 
-/// The beginning of a topic for one reader.
+/// The first value of a topic for one reader.
 #[derive(Debug, Default)]
 pub struct Opened {
     /// For [`Form::Reply`] and [`Form::Stream`], it is a JSON object.
     pub first: Option<Bytes>,
-    /// The first value contains the messages up to this position.
-    pub floor: Option<Stamp>,
+    /// The first value already contains the messages up to this stream position.
+    pub position: Option<Stamp>,
     /// `None` means that the value is live.
     pub status: Option<Status>,
-    pub hold: Option<Hold>,
+    pub lease: Option<TopicLease>,
 }
 
-/// Adds the member `delay` to a JSON object about a delayed symbol. At an edge node, the core may have added it already.
+/// Adds the member `delay` to a JSON object about a delayed symbol. At an edge node, the core cluster may have added it
+/// already.
 pub fn with_delay(json: Bytes, seconds: Option<NonZeroU32>) -> Bytes {
     let Some(seconds) = seconds.filter(|_| json.starts_with(b"{")) else { return json };
     if json.rsplit(|byte| *byte == b',').next().is_some_and(|last| last.starts_with(b"\"delay\":")) {
@@ -150,8 +149,8 @@ pub(super) fn with_members(object: Bytes, members: Option<&str>) -> Bytes {
 }
 
 impl Opened {
-    pub fn new(first: Bytes, floor: Stamp, hold: impl fmt::Debug + Send + Sync + 'static) -> Self {
-        Self { first: Some(first), floor: Some(floor), status: None, hold: Some(Box::new(hold)) }
+    pub fn new(first: Bytes, position: Stamp, lease: impl fmt::Debug + Send + Sync + 'static) -> Self {
+        Self { first: Some(first), position: Some(position), status: None, lease: Some(Box::new(lease)) }
     }
 }
 
@@ -164,7 +163,7 @@ pub async fn wait_for<T>(topic: &Topic, opening: impl Future<Output = Result<T, 
     opened.unwrap_or_else(|_| Err(ReadError::unavailable(topic, "busy", "the topic cannot be read yet")))
 }
 
-/// Whether a message is the update of a ticker. Doors encode these on a shorter way.
+/// Whether a message is the update of a ticker. Protocols have a fast path for these.
 pub fn is_quote(message: &Broadcast) -> bool {
     message.class == Class::Latest(Role::Update) && message.merges.is_none() && &*message.event == "update"
 }

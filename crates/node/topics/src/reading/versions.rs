@@ -50,7 +50,7 @@ impl Version {
         }
     }
 
-    /// The symbol for a single read, which needs no `[[channel]]` entry.
+    /// The symbol for a single read, which needs no channel rule.
     pub fn symbol(
         self,
         settings: &ActiveSettings,
@@ -107,7 +107,7 @@ impl Catalog {
             Subject::Symbol(_) | Subject::AllCopies | Subject::Itself => return None,
         };
 
-        // An entry can give the name of the copy to a room.
+        // A channel rule can make the name of the copy a room, which is no substitute.
         let permit = self.permit(settings, Actor::Client(client), &copy).ok()?;
         Arc::ptr_eq(permit.topic_type(), topic_type).then(|| permit.in_place_of(name))
     }

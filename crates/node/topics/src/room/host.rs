@@ -1,4 +1,4 @@
-//! Gives the rules of rooms the time and the store, and counts and logs their events.
+//! Provides [`tickwire_rooms`] with the time and the store, and counts and logs its events.
 
 use std::{
     fmt,
@@ -14,7 +14,7 @@ use tickwire_pubsub::{Topic, metrics::dropped};
 use tickwire_rooms::{HistoryLimit, Host, Now, RoomEntry, RoomEvent};
 use tickwire_runtime::{metrics, telemetry::Throttle};
 
-/// How long a new home waits for the shared database. Clients wait for it.
+/// How long the new leader of a room waits for the shared database. It is short, because joins wait meanwhile.
 const READ_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Reads the saved messages of a room. There are none if the store does not answer.

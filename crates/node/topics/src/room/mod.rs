@@ -1,5 +1,6 @@
-//! The `room` kind: a plain channel of a Phoenix application. For each client event, the configuration says whether it is sent to everyone else,
-//! returned to the client, or both. Clients that join get the recent messages. [`tickwire_rooms`] has the rules.
+//! The `room` kind: a plain channel of a Phoenix application. For each client event, the configuration says whether it
+//! is sent to everyone else, returned to the client, or both. Clients that join get the recent messages.
+//! [`tickwire_rooms`] orders and replicates them.
 
 mod host;
 mod rooms;
@@ -27,7 +28,7 @@ pub use self::{
 pub struct RoomKind {
     /// All rooms of this node.
     pub rooms: Arc<Rooms>,
-    /// The settings of the `[[channel]]` entry.
+    /// The settings of the channel rule.
     pub rule: Arc<RoomRule>,
     /// Who may send.
     pub gate: Gate,
@@ -38,10 +39,10 @@ impl Kind for RoomKind {
         let rooms = Arc::clone(&self.rooms);
         let rule = Arc::clone(&self.rule);
         let gate = self.gate;
-        let joined = move |((reply, floor), guard)| {
+        let joined = move |((reply, position), guard)| {
             let joined = Joined::new(RoomChannel { rooms, rule, gate, _guard: guard }).reply(reply);
-            match floor {
-                Some(floor) => joined.floor(floor),
+            match position {
+                Some(position) => joined.floor(position),
                 None => joined,
             }
         };

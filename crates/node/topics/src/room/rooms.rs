@@ -1,4 +1,4 @@
-//! Runs the rules of [`tickwire_rooms`] with the clock and the runtime of the server.
+//! Runs [`tickwire_rooms`] with the clock and the runtime of the server.
 
 use std::{
     sync::{Arc, OnceLock},
@@ -25,7 +25,7 @@ pub struct Rooms {
 }
 
 impl Rooms {
-    /// In a cluster, the rules must be registered for requests, and [`run`](Self::run) must run.
+    /// In a cluster, `rules` must be registered for the requests of other nodes, and [`run`](Self::run) must run.
     pub fn new(pubsub: PubSub, peers: PeerClient, bounds: RoomBounds, saved_in: SavedIn) -> Self {
         let host = Arc::new(RoomHost::default());
         Self {
@@ -35,7 +35,7 @@ impl Rooms {
         }
     }
 
-    /// Lets joins wait until the cluster has formed.
+    /// Makes joins wait until the expected nodes have started, because their stores may have the history.
     pub fn wait_for(&self, formation: Arc<Formation>) {
         let _ = self.formation.set(formation);
     }
@@ -69,7 +69,8 @@ impl Rooms {
         }
     }
 
-    /// Has this node receive the messages of a room for as long as the guard exists. `None` if the room has no history and needs no guard.
+    /// Makes this node receive the messages of a room for as long as the guard exists. `None` if the room has no
+    /// history and needs no guard.
     pub fn subscribe(&self, history: usize, topic: &Topic, now: Instant) -> Option<RoomGuard> {
         (history > 0).then(|| self.rules.subscribe(history, topic, now))
     }
@@ -83,7 +84,7 @@ impl Rooms {
         cancel.run_until_cancelled(self.rules.run(ticks)).await;
     }
 
-    /// Sets how the home of a room reads the messages that a former home has saved in the shared database.
+    /// Sets how the leader of a room reads the messages that a former leader has saved in the shared database.
     pub fn read_saved_with(&self, read: ReadSaved) {
         *self.host.read_saved.lock() = Some(read);
     }

@@ -26,10 +26,10 @@ impl TopicType for RoomTopicType {
         let history = settings.room_rule(&room).map_or(0, |rule| rule.history);
         let rooms = Arc::clone(&self.rooms);
         match form {
-            // A join would skip the messages since the confirmation.
+            // The device's subscription is already confirmed, and a join would skip the messages since then.
             Form::Retained => {
-                let hold = rooms.subscribe(history, &room, Instant::now()).map(|guard| Box::new(guard) as _);
-                Answer::Ready(Ok(Opened { hold, ..Opened::default() }))
+                let lease = rooms.subscribe(history, &room, Instant::now()).map(|guard| Box::new(guard) as _);
+                Answer::Ready(Ok(Opened { lease, ..Opened::default() }))
             }
             Form::Value if history == 0 => Answer::Ready(Ok(Opened::default())),
             Form::Value => Answer::Waiting(Box::pin(last_message(rooms, history, room))),
@@ -50,12 +50,12 @@ async fn join(
 ) -> Result<Opened, ReadError> {
     rooms.known(history, &room).await;
     let read = move |history: Option<JoinedHistory<'_>>| {
-        let floor = history.as_ref().and_then(JoinedHistory::floor);
+        let position = history.as_ref().and_then(JoinedHistory::floor);
         let first = (form == Form::Reply).then(|| join_reply(history).0.bytes().clone());
-        Opened { first, floor, ..Opened::default() }
+        Opened { first, position, ..Opened::default() }
     };
     let (opened, guard) = rooms.rules.join(history, &room, Instant::now(), interrupt, read).wait().await;
-    Ok(Opened { hold: Some(Box::new(guard)), ..opened })
+    Ok(Opened { lease: Some(Box::new(guard)), ..opened })
 }
 
 async fn last_message(rooms: Arc<Rooms>, history: usize, room: Topic) -> Result<Opened, ReadError> {

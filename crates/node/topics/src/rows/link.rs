@@ -5,7 +5,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-use futures_util::future::BoxFuture;
 use hashbrown::HashSet;
 use parking_lot::Mutex;
 use tickwire_market::{Moment, Symbol};
@@ -24,25 +23,8 @@ const DEADLINE: Duration = Duration::from_secs(3);
 /// symbols. Rows that change during the pause are sent once.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_FOR_ROW: Duration = Duration::from_micros(50);
-/// This is also the usual pause of an edge node, whose line can be slow.
+/// This is also the usual pause of an edge node, whose network link can be slow.
 const PAUSE_MAX: Duration = Duration::from_millis(250);
-
-/// How often an older node is asked for the days, and after how many times it is asked for rows again.
-const POLL_EVERY: Duration = Duration::from_millis(900);
-const POLLS_MAX: usize = 60;
-
-/// Reads the days of symbols whose owner sends no rows.
-pub trait DayPolls: Send + Sync {
-    fn poll(self: Arc<Self>, symbols: Vec<Symbol>) -> BoxFuture<'static, Vec<(Symbol, PolledDay)>>;
-}
-
-#[derive(Debug)]
-pub enum PolledDay {
-    Known(Box<Row>),
-    /// The node cannot answer for the symbol at the moment.
-    Unavailable,
-    Unanswered,
-}
 
 #[derive(Debug)]
 pub(super) struct Link {
@@ -54,7 +36,7 @@ pub(super) struct Link {
 #[derive(Debug, Default)]
 struct LinkSymbols {
     all: HashSet<Symbol>,
-    /// The changes that the node does not know yet.
+    /// The changes that the other node has not been told yet.
     added: HashSet<Symbol>,
     removed: HashSet<Symbol>,
     has_ended: bool,
@@ -108,12 +90,9 @@ impl Link {
 
 impl Rows {
     /// Runs a link until it has no symbols or fails. Its symbols are then routed again.
-    pub(super) async fn run_link(&self, link: Arc<Link>, polls: &Arc<dyn DayPolls>) {
+    pub(super) async fn run_link(&self, link: Arc<Link>) {
         let mut heard_at = Instant::now();
         let result = self.fetch_rows(&link, &mut heard_at).await;
-        if result == Err(CallError::NotUnderstood) {
-            heard_at = self.poll_days(&link, polls).await;
-        }
 
         let symbols =
             std::mem::replace(&mut *link.symbols.lock(), LinkSymbols { has_ended: true, ..Default::default() });
@@ -158,37 +137,6 @@ impl Rows {
             }
         }
         Ok(())
-    }
-
-    /// Asks a node up to 0.6.0 for the statistics of all symbols, for a while. Returns the time of the last round.
-    async fn poll_days(&self, link: &Arc<Link>, polls: &Arc<dyn DayPolls>) -> Instant {
-        let mut began = Instant::now();
-        for _ in 0..POLLS_MAX {
-            let symbols = {
-                let LinkSymbols { all, added, removed, .. } = &mut *link.symbols.lock();
-                added.clear();
-                removed.clear();
-                all.iter().cloned().collect::<Vec<_>>()
-            };
-            if symbols.is_empty() {
-                break;
-            }
-
-            began = Instant::now();
-            for (symbol, answer) in Arc::clone(polls).poll(symbols).await {
-                let row = match answer {
-                    PolledDay::Known(row) => Ok(*row),
-                    PolledDay::Unavailable => Err(Silence { since: began, has_failed: false }),
-                    PolledDay::Unanswered => Err(Silence { since: began, has_failed: true }),
-                };
-                self.take_answer(link, &symbol, row);
-            }
-            tokio::select! {
-                () = sleep(POLL_EVERY) => {}
-                () = async { link.has_additions().await; sleep(POLL_EVERY / 10).await } => {}
-            }
-        }
-        began
     }
 
     /// Passes an answer to the followers of a symbol, unless it has another route by now.

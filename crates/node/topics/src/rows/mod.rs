@@ -1,7 +1,7 @@
 //! Rows: the value, the trading day and the named fields of a symbol, all of one moment.
 //!
 //! A node follows each symbol once, however many watchlists, `stats:` topics and other nodes want it. The owner says
-//! when a row has changed, and a row is only written when somebody reads it. So a silent symbol costs nothing.
+//! when a row has changed, and a row is only built when somebody reads it. So a silent symbol costs nothing.
 //!
 //! `routing` finds the owner of each symbol, `link` fetches rows from another node, and `session` answers there.
 
@@ -24,10 +24,7 @@ use tickwire_market::{ChangeInterest, Moment, Symbol};
 use tokio::sync::Notify;
 
 use self::link::Link;
-pub(crate) use self::{
-    link::{DayPolls, PolledDay},
-    row::{Row, RowValue},
-};
+pub(crate) use self::row::Row;
 use super::quotes::Quotes;
 
 /// Clients can watch symbols that do not exist yet. A node follows this many symbols more than the market can have.
@@ -47,7 +44,7 @@ pub struct Rows {
     waiting: Mutex<Vec<Arc<Entry>>>,
     began_waiting: Notify,
     view_changed: Notify,
-    /// The earliest time at which an own row expires.
+    /// The earliest time at which the row of one of this node's symbols expires.
     next_expiry_us: Mutex<Option<i64>>,
 }
 
@@ -90,7 +87,7 @@ struct Wait {
     is_lost: bool,
 }
 
-/// The interest of one follower in a symbol.
+/// One follower's subscription to the row of a symbol. Dropping it unsubscribes.
 #[derive(Debug)]
 pub struct Follow {
     rows: Arc<Rows>,
@@ -140,7 +137,7 @@ impl Rows {
         self.entries.lock().get(symbol).cloned()
     }
 
-    /// Has the owner searched. The row was last known to be current at `since`.
+    /// Starts a search for the owner. The row was last known to be current at `since`.
     fn lose_route(&self, entry: &Arc<Entry>, state: &mut EntryState, since: Instant) {
         state.leave_route(&entry.symbol);
         if state.wait.is_some() {
@@ -154,7 +151,7 @@ impl Rows {
         self.began_waiting.notify_one();
     }
 
-    /// Writes the row of an own symbol. Returns `false` if this node cannot answer for it now.
+    /// Builds the row of a symbol that this node owns. Returns `false` if this node cannot answer for it now.
     fn write_own(&self, symbol: &Symbol, state: &mut EntryState, now_us: i64) -> bool {
         let Some((row, expires_us)) = self.quotes.own_row(symbol, now_us) else { return false };
         expires_us.into_iter().for_each(|expires_us| self.note_expiry(expires_us));
@@ -182,7 +179,7 @@ impl EntryState {
         }
     }
 
-    /// Has an own row written again at the next read.
+    /// If this node owns the symbol, makes the next read build the row again.
     fn outdate(&mut self) {
         if matches!(self.route, Route::Here { .. }) {
             self.route = Route::Here { is_outdated: true, expires_us: None };
@@ -212,8 +209,8 @@ impl Follow {
         }
     }
 
-    /// The same for another node. It gets no row that is about to be replaced, and none from a third node if it
-    /// `wants_own` ones.
+    /// The same for another node. It gets no row while the owner is being searched. With `wants_own`, it gets only
+    /// the rows of symbols that this node owns.
     fn read_for_node(&self, wants_own: bool) -> Reading {
         let reading = self.read();
         let state = self.entry.state.lock();

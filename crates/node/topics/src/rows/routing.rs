@@ -1,4 +1,4 @@
-//! Finds the owner of each followed symbol, and tells the followers of own symbols about changes.
+//! Finds the owner of each followed symbol, and tells the followers of this node's symbols about changes.
 
 use std::{
     collections::BTreeMap,
@@ -13,7 +13,7 @@ use tickwire_pubsub::{NodeId, ticks_every};
 use tokio::{sync::mpsc, task::yield_now, time::sleep};
 use tokio_util::sync::CancellationToken;
 
-use super::{DayPolls, Entry, EntryState, MOVE_GRACE, Route, Rows, link::Link};
+use super::{Entry, EntryState, MOVE_GRACE, Route, Rows, link::Link};
 
 /// New symbols wait this long for others, so that they share a request.
 const GATHER: Duration = Duration::from_millis(2);
@@ -22,7 +22,7 @@ const GATHER: Duration = Duration::from_millis(2);
 const RETRY: Duration = Duration::from_millis(20);
 const RETRY_LOST: Duration = Duration::from_millis(400);
 
-/// How often all routes are checked. A symbol without a value can get another owner without any sign.
+/// How often all routes are checked. A symbol without a value can get another owner without any notification.
 const SWEEP_EVERY: Duration = Duration::from_secs(5);
 
 /// The longest time until a sweep notices a row that has expired.
@@ -41,7 +41,7 @@ struct Links {
 
 impl Rows {
     /// Keeps all rows up to date until cancelled.
-    pub async fn run(self: Arc<Self>, polls: Arc<dyn DayPolls>, settings: SettingsHandle, cancel: CancellationToken) {
+    pub async fn run(self: Arc<Self>, settings: SettingsHandle, cancel: CancellationToken) {
         // The links of an earlier run have ended with its panic.
         for entry in self.all_entries() {
             let mut state = entry.state.lock();
@@ -55,7 +55,7 @@ impl Rows {
             let mut running = FuturesUnordered::new();
             loop {
                 tokio::select! {
-                    Some(link) = new_links.recv() => running.push(self.run_link(link, &polls)),
+                    Some(link) = new_links.recv() => running.push(self.run_link(link)),
                     Some(()) = running.next() => {}
                     else => return,
                 }
@@ -84,7 +84,7 @@ impl Rows {
         self.entries.lock().values().cloned().collect()
     }
 
-    /// Has the owner searched at once, unless the route still leads there.
+    /// Starts a search for the owner at once, unless the route still leads there.
     fn check_route(&self, entry: &Arc<Entry>, state: &mut EntryState) {
         let owner = self.quotes.market.owner_elsewhere(&entry.symbol);
         let is_right = match &state.route {
@@ -154,7 +154,8 @@ impl Rows {
         state.is_in_waiting_list
     }
 
-    /// Finds the routes that have become wrong, and the own rows that the time or a reload has changed.
+    /// Finds the routes that have become wrong, and this node's rows that have expired or that a reload may have
+    /// changed.
     async fn sweep_routes(&self, settings: &SettingsHandle) {
         let mut reloads = settings.reloads();
         let mut steps = ticks_every(EXPIRY_STEP);

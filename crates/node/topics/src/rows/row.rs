@@ -6,34 +6,20 @@ use bytes::Bytes;
 use tickwire_market::{NamedFields, SessionState, Symbol, TradingDay};
 use tickwire_pubsub::Stamp;
 
-use crate::quotes::{LastDay, Quotes};
+use crate::quotes::Quotes;
 
-/// How soon a row is written again if its mark can end without a change of the symbol.
+/// How soon a row with a provisional `gap` flag is built again. The flag can end without a change of the symbol.
 const DOUBT_US: i64 = 1_000_000;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Row {
-    /// `None` from an owner up to 0.6.0, which gives only the day.
-    pub value: Option<RowValue>,
+    /// The JSON of the newest update. Empty if the symbol has had none.
+    pub quote: Bytes,
+    pub stamp: Stamp,
     /// The columns of the day as a flat JSON object.
     pub day: Bytes,
     /// The same for the declared fields. Empty if none has a value.
     pub fields: Bytes,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RowValue {
-    /// The JSON of the newest update. Empty if the symbol has had none.
-    pub quote: Bytes,
-    pub stamp: Stamp,
-}
-
-impl Row {
-    /// The row of an owner that can only be asked for statistics.
-    pub(crate) fn of_statistics(LastDay { days, session, .. }: &LastDay) -> Self {
-        let day = day_json(days.as_ref().and_then(|days| days.newest()), session.as_ref());
-        Self { value: None, day, fields: Bytes::new() }
-    }
 }
 
 impl Quotes {
@@ -44,7 +30,8 @@ impl Quotes {
 
         let summary = own.summary;
         let row = Row {
-            value: Some(RowValue { quote: summary.quote.unwrap_or_default(), stamp: summary.stamp }),
+            quote: summary.quote.unwrap_or_default(),
+            stamp: summary.stamp,
             day: day_json(summary.days.newest(), session.as_ref()),
             fields: fields_json(&summary.fields),
         };

@@ -24,7 +24,7 @@ use crate::quotes::MayRead;
 
 /// How long a request waits for a change. The follower learns from each answer that its rows are still current.
 const WAIT: Duration = Duration::from_secs(1);
-/// The same for a request that the follower cannot replace by its next one, because it adds symbols.
+/// The same for a request that changes the symbols. The follower needs its response before it sends further changes.
 const WAIT_AFTER_CHANGES: Duration = Duration::from_millis(50);
 
 /// The most symbols of one answer, about 400 KiB.

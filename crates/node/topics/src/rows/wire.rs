@@ -10,7 +10,7 @@ use tickwire_pubsub::{
     wire::{stamp_from_wire, stamp_to_wire},
 };
 
-use super::{Row, RowValue};
+use super::Row;
 
 /// The most symbols that one request adds, and the most that it removes.
 pub(super) const SYMBOLS_MAX: usize = 1_000;
@@ -58,10 +58,10 @@ impl Request for FollowRows {
     fn encode_answer(answer: &Self::Answer, body: &mut BytesMut) {
         let row = |(symbol, row): &(Symbol, Row)| pb::server_changed_rows::Row {
             symbol: symbol.as_str().to_owned(),
-            quote: row.value.as_ref().map(|value| value.quote.clone()).unwrap_or_default(),
+            quote: row.quote.clone(),
             day: row.day.clone(),
             fields: row.fields.clone(),
-            stamp: row.value.as_ref().map(|value| stamp_to_wire(value.stamp)),
+            stamp: Some(stamp_to_wire(row.stamp)),
         };
         let answer = pb::ServerChangedRows {
             rows: answer.rows.iter().map(row).collect(),
@@ -76,9 +76,8 @@ impl Request for FollowRows {
         // A slice would keep the whole answer in memory for as long as one of its symbols is silent.
         let own = |json: Bytes| Bytes::copy_from_slice(&json);
         let row = |pb::server_changed_rows::Row { symbol, quote, day, fields, stamp }| {
-            let stamp = stamp.as_ref().map(stamp_from_wire).transpose().ok()?;
-            let value = stamp.map(|stamp| RowValue { quote: own(quote), stamp });
-            Some((Symbol::new(&symbol).ok()?, Row { value, day: own(day), fields: own(fields) }))
+            let stamp = stamp_from_wire(&stamp?).ok()?;
+            Some((Symbol::new(&symbol).ok()?, Row { quote: own(quote), stamp, day: own(day), fields: own(fields) }))
         };
 
         let pb::ServerChangedRows { rows, unavailable, is_unknown, has_more } =

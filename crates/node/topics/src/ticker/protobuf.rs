@@ -1,7 +1,6 @@
 //! The snapshot of a ticker as a message of `Subscribe`.
 
 use bytes::Bytes;
-use prost::Message as _;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use tickwire_market::{Halt, decode::update_from_json};
@@ -19,18 +18,9 @@ struct Snapshot<'a> {
     delay: u32,
 }
 
-pub(super) fn snapshot(topic: &str, json: &Bytes) -> Option<Bytes> {
+pub(super) fn snapshot(json: &Bytes) -> Option<Message> {
     let Snapshot { quote, epoch, seq, status, halt, delay } = serde_json::from_slice(json).ok()?;
-    let quote = quote.and_then(|quote| update(&json.slice_ref(quote.get().as_bytes())));
+    let quote = quote.and_then(|quote| update_from_json(&json.slice_ref(quote.get().as_bytes())).ok());
     let snapshot = pb::Snapshot { quote, epoch, seq, state: status, halt: halt.as_ref().map(Into::into), delay };
-    Some(
-        pb::SubscribeResponse { topic: topic.to_owned(), message: Some(Message::Snapshot(snapshot)) }
-            .encode_to_vec()
-            .into(),
-    )
-}
-
-/// Converts the payload of `update`. The released bindings and the complete ones have separate types with the same encoding.
-pub fn update(json: &Bytes) -> Option<pb::Update> {
-    pb::Update::decode(update_from_json(json).ok()?.encode_to_vec().as_slice()).ok()
+    Some(Message::Snapshot(snapshot))
 }

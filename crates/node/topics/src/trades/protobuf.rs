@@ -1,24 +1,18 @@
 //! Trades as messages of `Subscribe`.
 
-use bytes::Bytes;
-use prost::Message as _;
 use serde::Deserialize;
 use tickwire_market::TradeEffect;
 use tickwire_proto::{v1 as pb, v1::subscribe_response::Message};
 
-/// The response for a join reply or an event.
-pub(super) fn response(topic: &str, payload: &[u8]) -> Option<Bytes> {
+/// The message for a join reply or an event.
+pub(super) fn message(payload: &[u8]) -> Option<Message> {
     let Trades { trades, epoch, seq, n } = serde_json::from_slice(payload).ok()?;
     let trade = |Trade { trade, price, size, side, effect, action, ts, auction }| {
         let effect = effect.unwrap_or_else(|| TradeEffect::All.as_str().to_owned());
         pb::Trade { trade, price, size, side, effect, action, ts, auction }
     };
     let trades = pb::Trades { trades: trades.into_iter().map(trade).collect(), epoch, seq, n };
-    Some(
-        pb::SubscribeResponse { topic: topic.to_owned(), message: Some(Message::Trades(trades)) }
-            .encode_to_vec()
-            .into(),
-    )
+    Some(Message::Trades(trades))
 }
 
 #[derive(Deserialize)]

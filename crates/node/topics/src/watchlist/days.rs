@@ -65,8 +65,8 @@ impl FollowedDay {
             |shown| shown.cells,
         );
 
-        let value = row.as_ref().and_then(|row| row.value.as_ref()).filter(|value| !value.quote.is_empty());
-        let quote = value.map(|value| Arc::new(Cells::of(&value.quote, QUOTE_FIELDS)));
+        let quoted = row.as_ref().filter(|row| !row.quote.is_empty());
+        let quote = quoted.map(|row| Arc::new(Cells::of(&row.quote, QUOTE_FIELDS)));
         ShownDay { row, quote, cells, is_current: false }
     }
 }

@@ -81,7 +81,8 @@ impl Cell<'_> {
     }
 }
 
-/// A quote or a trading day, divided into its fields once for all lists. Prices stay the text that the owner has written.
+/// A quote or a trading day, divided into its fields once for all lists. Prices stay the text that the owner has
+/// written.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Cells<const COUNT: usize = CELLS_MAX> {
     json: SmallVec<[u8; 192]>,
@@ -97,8 +98,8 @@ enum Place {
 }
 
 impl<const COUNT: usize> Cells<COUNT> {
-    /// Finds the named members of an object that a node has written. It has no blanks, escapes, fractions or nested values, so this takes a
-    /// fraction of the time of a JSON parser.
+    /// Finds the named members of an object that a node has written. It has no spaces, escapes, fractions or nested
+    /// values, so this takes a fraction of the time of a JSON parser.
     pub(super) fn of(json: &[u8], names: &[impl AsRef<str>]) -> Self {
         let mut places = [const { Place::Absent }; COUNT];
         let mut end = 0;
@@ -113,7 +114,7 @@ impl<const COUNT: usize> Cells<COUNT> {
 
     /// Reads from the cache lines that a comparison usually needs.
     #[inline]
-    pub(super) fn load(&self) -> u8 {
+    pub(super) fn prefetch(&self) -> u8 {
         let is_absent = |index: usize| u8::from(matches!(self.places[index], Place::Absent));
         is_absent(0) ^ is_absent(7) ^ self.json.get(32).copied().unwrap_or_default()
     }

@@ -62,7 +62,7 @@ pub struct Watchlist {
     /// The number of rows that the client has not got yet.
     unsent: usize,
     inbox: Arc<Inbox>,
-    /// Rows that the client still shows.
+    /// Removed rows that the client has not been told about yet.
     removed: Vec<usize>,
     /// A row is in at most one of these two queues. The first waits for a tick, and the second only for the client.
     changed: Vec<usize>,
@@ -73,7 +73,7 @@ pub struct Watchlist {
     /// `None` while the list is idle.
     tick: Option<TickTime>,
     timer: Option<Pin<Box<Sleep>>>,
-    /// When the list has last taken its inbox.
+    /// When the list last emptied its inbox.
     looked_at: TickTime,
 }
 
@@ -202,19 +202,19 @@ impl Watchlist {
         self.ready.extend(self.changed.drain(..));
     }
 
-    /// The payload of the next event `rows`. Poll only when the client can take it, because it has the values of this moment.
-    /// Rows beyond `bytes_max` follow in the next one.
+    /// The payload of the next event `rows`. Poll only when the client can take it, because it has the values of this
+    /// moment. Rows beyond `bytes_max` follow in the next one.
     pub(super) fn poll_event(
         &mut self,
         client: &Arc<Principal>,
         bytes_max: usize,
         context: &mut Context<'_>,
     ) -> Poll<Bytes> {
-        self.follow_rights(client);
+        self.reauthorize(client);
         loop {
             let now = Instant::now();
             self.take_inbox(now, context.waker());
-            // The changes of one tick leave before those of the next. New rows hold nothing up.
+            // The next tick waits until the changes of the last one are sent, but not for rows that were just added.
             if self.ready.front().is_none_or(|number| self.rows[*number].sent.is_none()) {
                 self.run_tick(now);
             }
@@ -242,7 +242,7 @@ impl Watchlist {
     }
 
     /// After a new token or a reload, checks each row again before it sends anything more.
-    fn follow_rights(&mut self, client: &Arc<Principal>) {
+    fn reauthorize(&mut self, client: &Arc<Principal>) {
         let settings = self.all.settings.load();
         if Arc::ptr_eq(client, &self.client) && Arc::ptr_eq(&settings, &self.settings) {
             return;
@@ -309,8 +309,8 @@ impl Watchlist {
         let bytes_max = bytes_max.min(self.settings.config.limits.outbox_bytes / 4);
         let mut event = W::for_rows(self.ready.len());
         self.removed.drain(..).for_each(|number| event.remove(number));
-        // In such a short loop, the processor waits for the memory of many rows at once.
-        self.ready.iter().take(CHECKS_MAX).for_each(|number| self.rows[*number].load());
+        // In such a short loop, the cache misses of many rows overlap.
+        self.ready.iter().take(CHECKS_MAX).for_each(|number| self.rows[*number].prefetch());
         let mut checks = 0;
         let mut rows_sent = 0;
         while event.len() <= bytes_max
@@ -367,9 +367,11 @@ impl Watchlist {
 
 impl Row {
     #[inline]
-    fn load(&self) {
+    fn prefetch(&self) {
         if let (Some(Values { quote: Some(sent), .. }), Ok(watch)) = (&self.sent, &self.source) {
-            std::hint::black_box(Arc::strong_count(sent) ^ usize::from(sent.load()) ^ usize::from(watch.symbol.load()));
+            std::hint::black_box(
+                Arc::strong_count(sent) ^ usize::from(sent.prefetch()) ^ usize::from(watch.symbol.prefetch()),
+            );
         }
     }
 

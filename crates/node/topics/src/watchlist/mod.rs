@@ -1,7 +1,8 @@
 //! Watchlists: tables of symbols, of which a client gets only the fields that have changed.
 //!
-//! A node reads each symbol once, as a [`WatchedSymbol`], however many lists show it. A change only marks the symbol's rows. At its next tick, each
-//! [`Watchlist`] compares the newest values with those that it has sent. So a slow client has no queue. Protocols poll a list when they can send.
+//! A node reads each symbol once, as a [`WatchedSymbol`], however many lists show it. A change only marks the symbol's
+//! rows. At its next tick, each [`Watchlist`] compares the newest values with those that it has sent. So a slow client
+//! has no queue. Protocols poll a list when they can send.
 
 mod days;
 mod fields;
@@ -55,14 +56,14 @@ pub struct Watchlists {
     rows_sent: Counter,
 }
 
-/// The interest of one row in a symbol. The node follows the symbol until the last one is dropped.
+/// One row's subscription to a symbol. The node follows the symbol until the last one is dropped.
 #[derive(Debug)]
 struct Watch {
     all: Arc<Watchlists>,
     symbol: Arc<WatchedSymbol>,
     key: usize,
     has_day: bool,
-    /// Whether the next change of the symbol reaches the inbox, or is there already.
+    /// Whether the row is registered for the symbol's next change, or that change already waits in the inbox.
     is_parked: bool,
 }
 

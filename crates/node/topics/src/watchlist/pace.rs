@@ -30,7 +30,7 @@ pub enum ListEvent {
     Clock(Advance),
 }
 
-/// The rows that are due at one time are a round of the client's backlog.
+/// Decides which event a list sends next and how large it may be, and measures how far its client is behind.
 #[derive(Debug)]
 pub struct Pace {
     progress: Progress,

@@ -1,6 +1,7 @@
 //! One symbol that watchlists show: its newest values, and the rows that wait for a change.
 //!
-//! Publishers only wake these rows. The first list that reads takes the newest messages from the queue, so skipped updates are never parsed.
+//! Publishers only wake these rows. The first list that reads takes the newest messages from the queue, so skipped
+//! updates are never parsed.
 
 use std::{
     num::NonZeroU32,
@@ -80,7 +81,8 @@ struct SharedWatchers(Mutex<Watchers>);
 #[derive(Debug, Default)]
 struct Watchers {
     all: Slab<Watcher>,
-    /// Those that have read the newest values. The key of a removed one can wake its successor in vain.
+    /// The keys of the watchers that wait for the next change. A removed watcher's key can be reused, which only
+    /// causes a needless wake-up.
     parked: SmallVec<[usize; 4]>,
     /// Whether the queue may have messages.
     has_news: bool,
@@ -92,7 +94,8 @@ pub(super) struct Watcher {
     row: usize,
 }
 
-/// The rows of a list whose symbols have changed since it has read them, and its waker unless it will look anyway.
+/// The rows of a list whose symbols have changed since it last read them. The waker is absent if the list's next tick
+/// will find them anyway.
 #[derive(Debug, Default)]
 pub(super) struct Inbox(Mutex<(Vec<usize>, Option<Waker>)>);
 
@@ -106,13 +109,13 @@ impl WatchedSymbol {
         let mut queue = readers.queue(EVENTS_MAX, None);
         let subscription = queue.subscribe(&self.name.ticker_topic()).expect("a new queue has no topic");
         let request = JoinRequest { symbol: self.name.clone(), since: None, merge_missed: true };
-        // An edge node refuses a symbol that its core has not sent yet, but may send later.
-        let snapshot = market.full_snapshot(request).wait().await.ok();
+        // An edge node refuses a symbol that the core cluster has not sent yet, but may send later.
+        let snapshot = market.join(request).wait().await.ok();
         subscription.start(snapshot.as_ref().and_then(|snapshot| snapshot.floor));
         let mut newest = self.newest.lock();
         newest.is_live = snapshot.as_ref().is_some_and(|snapshot| snapshot.status.state == State::Ok);
         newest.halt = snapshot.as_ref().and_then(|snapshot| snapshot.halt.clone());
-        newest.set_quote(snapshot.and_then(|snapshot| snapshot.inner.quote).as_deref());
+        newest.set_quote(snapshot.and_then(|snapshot| snapshot.quote).as_deref());
         newest.queue = Some(queue);
         self.wake_rows();
     }
@@ -134,13 +137,13 @@ impl WatchedSymbol {
         all.len()
     }
 
-    /// Brings what a read needs first into the processor's cache.
+    /// Prefetches the memory that a read needs first. The result has no meaning.
     #[inline]
-    pub(super) fn load(&self) -> bool {
+    pub(super) fn prefetch(&self) -> bool {
         self.newest.is_locked() ^ self.watchers.0.is_locked()
     }
 
-    /// With its key, a watcher learns of the next change.
+    /// The newest values. If a watcher passes its key, it is woken at the next change.
     pub(super) fn read(&self, key: Option<usize>, has_day: bool, now: Instant) -> Option<Values> {
         let mut newest = self.newest.lock();
         let has_news = self.watchers.0.lock().park(key);
@@ -184,17 +187,17 @@ impl Newest {
         }
     }
 
-    /// The quote comes from the same row as the day, so both belong together. The ticker says whether they are live.
+    /// The quote comes from the same row as the day, so both belong together. Whether they are live is
+    /// taken from the `ticker:` topic.
     fn values_with_day(&mut self) -> Option<Values> {
         let of_ticker = self.values();
         let shown = self.day.as_mut()?.read()?;
         let day = Some(Arc::clone(&shown.cells));
 
-        let value = if shown.is_current { shown.row.as_ref().and_then(|row| row.value.as_ref()) } else { None };
-        let Some(value) = value else {
+        let Some(row) = shown.row.as_ref().filter(|_| shown.is_current) else {
             return Some(Values { day, status: status(self.is_live && shown.is_current), ..of_ticker });
         };
-        let is_live = self.is_live && shown.quote.is_some() && value.stamp >= self.live_since;
+        let is_live = self.is_live && shown.quote.is_some() && row.stamp >= self.live_since;
         Some(Values { quote: shown.quote.clone(), day, status: status(is_live), ..of_ticker })
     }
 
@@ -259,7 +262,7 @@ impl Wake for SharedWatchers {
     fn wake_by_ref(self: &Arc<Self>) {
         let Watchers { all, parked, has_news } = &mut *self.0.lock();
         *has_news = true;
-        // In such a short loop, the processor waits for the memory of many lists at once.
+        // This only prefetches: in such a short loop, the cache misses of many lists overlap.
         for watcher in parked.iter().filter_map(|key| all.get(*key)) {
             std::hint::black_box(watcher.inbox.0.is_locked());
         }

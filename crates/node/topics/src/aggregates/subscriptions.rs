@@ -1,4 +1,5 @@
-//! The derived topics that clients of this node have joined, and what these clients know. It decides what to read and what to publish. Pure.
+//! The derived topics that clients of this node have joined, and what these clients know. It decides what to read and
+//! what to publish. Pure.
 
 use std::{
     sync::Arc,
@@ -19,9 +20,9 @@ use tokio::sync::oneshot;
 use super::{
     DerivedTopic,
     active::{ACTIVE, most_active},
+    idle::{IdleBackoff, NewestBar},
     movers::{MOVERS, Movers},
     payload,
-    rest::{NewestBar, Rest},
     sent_bars::{BarChange, SentBars},
     source::{DerivedAnswer, DerivedQuery, Ranking},
 };
@@ -66,8 +67,8 @@ impl DerivedError {
 pub(crate) struct DerivedSnapshot {
     /// The join reply, an object.
     pub(crate) reply: Bytes,
-    /// The reply contains all events up to this stamp.
-    pub(crate) floor: Stamp,
+    /// The reply contains all events up to this stream position.
+    pub(crate) position: Stamp,
 }
 
 pub(super) type JoinResult = Result<DerivedSnapshot, DerivedError>;
@@ -80,7 +81,7 @@ pub(super) struct PendingJoin {
     reply: oneshot::Sender<JoinResult>,
 }
 
-/// Something to read from the owner of a symbol. [`Board::answer`] takes it back with the answer.
+/// Something to read from the owner of a symbol. [`Subscriptions::answer`] takes it back with the answer.
 #[derive(Debug)]
 pub(super) struct Read {
     pub(super) query: DerivedQuery,
@@ -91,7 +92,7 @@ pub(super) struct Read {
 }
 
 #[derive(Debug)]
-pub(super) struct Board {
+pub(super) struct Subscriptions {
     epoch: Epoch,
     /// Rises by two with each change. The odd numbers between are the positions of snapshots.
     seq: u64,
@@ -99,7 +100,7 @@ pub(super) struct Board {
     topics: HashMap<Topic, Subscribed>,
     /// Topics with new joins.
     wanted: Vec<Topic>,
-    /// The nodes that are away with the bars in their folders.
+    /// The absent nodes, whose data directories have bars that are missing now.
     missing: Vec<String>,
 }
 
@@ -116,7 +117,7 @@ struct Subscribed {
     is_unanswered: bool,
     /// Whether the absent nodes have changed since its last event.
     is_outdated: bool,
-    rest: Rest,
+    idle: IdleBackoff,
     joins: Vec<PendingJoin>,
     _counted: Counted,
 }
@@ -129,12 +130,13 @@ enum Content {
     List(String),
 }
 
-impl Board {
+impl Subscriptions {
     pub(super) fn new(epoch: Epoch) -> Self {
         Self { epoch, seq: 0, ticks: 0, topics: HashMap::new(), wanted: Vec::new(), missing: Vec::new() }
     }
 
-    /// Names these nodes in all later snapshots, statistics and lists. Clients could not tell their bars from a market without trades otherwise.
+    /// Names these nodes in all later snapshots, statistics and lists. Otherwise their missing bars
+    /// would look like a time without trades.
     pub(super) fn set_missing(&mut self, nodes: Vec<String>) {
         if self.missing != nodes {
             self.topics.values_mut().for_each(|subscribed| subscribed.is_outdated = true);
@@ -142,7 +144,8 @@ impl Board {
         }
     }
 
-    /// Adds a subscriber. It gets at most `limit` bars, and the result before `until` if possible. Call [`leave`](Self::leave) when it leaves.
+    /// Adds a subscriber. It gets at most `limit` bars, and the result before `until` if possible. Call
+    /// [`leave`](Self::leave) when it leaves.
     pub(super) fn join(
         &mut self,
         topic: &Topic,
@@ -178,13 +181,13 @@ impl Board {
 
     /// Answers the new subscribers whose value is known, and returns the reads for the others.
     pub(super) fn reads_for_joins(&mut self) -> Vec<Read> {
-        let (wanted, floor) = (std::mem::take(&mut self.wanted), self.floor());
-        let read = |topic| self.topics.get_mut(&topic)?.read_for_joins(&topic, &self.missing, floor);
+        let (wanted, position) = (std::mem::take(&mut self.wanted), self.position());
+        let read = |topic| self.topics.get_mut(&topic)?.read_for_joins(&topic, &self.missing, position);
         wanted.into_iter().filter_map(read).collect()
     }
 
     /// The position of a snapshot that is taken now.
-    fn floor(&self) -> Stamp {
+    fn position(&self) -> Stamp {
         Stamp { epoch: self.epoch, seq: self.seq + 1 }
     }
 
@@ -193,11 +196,11 @@ impl Board {
         self.topics.is_empty()
     }
 
-    /// Finds the topics that can rest. Call it before [`reads_for_tick`](Self::reads_for_tick).
+    /// Finds the idle topics, which need no reads for a while. Call it before [`reads_for_tick`](Self::reads_for_tick).
     pub(super) fn follow_changes(&mut self, now_us: i64, follow: impl Fn(&Symbol, Waker) -> Follow) {
         for subscribed in self.topics.values_mut() {
             if let DerivedTopic::Statistics { symbol } | DerivedTopic::Bars { symbol, .. } = &subscribed.source {
-                subscribed.rest.tick(now_us, |waker| follow(symbol, waker));
+                subscribed.idle.tick(now_us, |waker| follow(symbol, waker));
             }
         }
     }
@@ -205,10 +208,10 @@ impl Board {
     /// What all subscribers need. Call it once per [`TICK`].
     pub(super) fn reads_for_tick(&mut self) -> Vec<Read> {
         self.ticks += 1;
-        let (ticks, floor) = (self.ticks, self.floor());
+        let (ticks, position) = (self.ticks, self.position());
         let mut reads = Vec::new();
         for (topic, subscribed) in &mut self.topics {
-            reads.extend(subscribed.read_for_joins(topic, &self.missing, floor));
+            reads.extend(subscribed.read_for_joins(topic, &self.missing, position));
             reads.extend(subscribed.read_changes(topic, ticks));
         }
         reads
@@ -219,10 +222,11 @@ impl Board {
         self.topics.values_mut().for_each(|subscribed| subscribed.is_being_read = false);
     }
 
-    /// Takes the answer to a read. `None`: the owner has not answered, or the symbol is moving to another node. Returns the events to publish.
+    /// Takes the answer to a read. `None`: the owner has not answered, or the symbol is moving to another node. Returns
+    /// the events to publish.
     pub(super) fn answer(&mut self, read: Read, answer: Option<DerivedAnswer>, now: Instant) -> Vec<Arc<Broadcast>> {
         let Read { topic, id, joins, .. } = read;
-        let floor = self.floor();
+        let position = self.position();
         let Some(subscribed) = self.topics.get_mut(&topic).filter(|subscribed| subscribed.id == id) else {
             return Vec::new();
         };
@@ -237,7 +241,7 @@ impl Board {
             let stamp = Stamp { epoch: self.epoch, seq: self.seq };
             return changes.into_iter().map(|change| Arc::new(change.into_broadcast(&topic, stamp, now))).collect();
         };
-        subscribed.answer_joins(joins, answer, &self.missing, floor, now);
+        subscribed.answer_joins(joins, answer, &self.missing, position, now);
         Vec::new()
     }
 }
@@ -285,17 +289,17 @@ impl Subscribed {
             is_being_read: false,
             is_unanswered: false,
             is_outdated: false,
-            rest: Rest::default(),
+            idle: IdleBackoff::default(),
             joins,
             _counted: counted,
         }
     }
 
-    fn read_for_joins(&mut self, topic: &Topic, missing: &[String], floor: Stamp) -> Option<Read> {
+    fn read_for_joins(&mut self, topic: &Topic, missing: &[String], position: Stamp) -> Option<Read> {
         let joins = std::mem::take(&mut self.joins);
         let limit = joins.iter().map(|join| join.limit).max()?;
         if let Some(content) = self.content.as_ref().filter(|content| !content.needs_read()) {
-            let known = snapshot(content.value(None, limit), missing, floor);
+            let known = snapshot(content.value(None, limit), missing, position);
             for join in joins {
                 let _ = join.reply.send(Ok(known.clone()));
             }
@@ -306,9 +310,9 @@ impl Subscribed {
 
     fn read_changes(&mut self, topic: &Topic, ticks: u64) -> Option<Read> {
         let from = match self.content.as_ref()? {
-            _ if self.rest.is_resting() && !self.is_outdated => return None,
+            _ if self.idle.is_paused() && !self.is_outdated => return None,
             Content::Bars(_, sent) => sent.changes_from(),
-            Content::Statistics(_) if self.rest.is_new() && !self.is_outdated => return None,
+            Content::Statistics(_) if self.idle.is_new() && !self.is_outdated => return None,
             // After an outage, the ticker is live again at once, and its statistics must not stay behind.
             Content::Statistics(_) if self.is_unanswered => None,
             // Different topics are read in different ticks.
@@ -318,7 +322,7 @@ impl Subscribed {
         if std::mem::replace(&mut self.is_being_read, true) {
             return None;
         }
-        self.rest.begin_read();
+        self.idle.begin_read();
         Some(Read { query: self.query(from, READ_MAX), topic: topic.clone(), id: self.id, joins: None })
     }
 
@@ -326,8 +330,9 @@ impl Subscribed {
         match &self.source {
             DerivedTopic::Bars { symbol, interval, price } => {
                 let query = BarsQuery { interval: *interval, from, to: None, limit };
-                // A topic stays with the mid price, although the next owner of its symbol can lack these bars for a moment. With imported bars,
-                // only the owner knows which series continues them.
+                // Once a topic shows the mid price, it asks for that series by name. Otherwise a new owner that still
+                // lacks these bars would switch it to trades. With imported bars, only the owner knows the right
+                // series.
                 let has_mid_bars = matches!(&self.content, Some(Content::Bars(_, sent)) if sent.price() == BarPrice::Mid && sent.changes_from().is_some() && sent.import == 0);
                 let price = price.or(has_mid_bars.then_some(BarPrice::Mid));
                 DerivedQuery::Bars(ReadBars { symbol: symbol.clone(), query, price })
@@ -346,7 +351,7 @@ impl Subscribed {
         joins: Vec<PendingJoin>,
         answer: Option<DerivedAnswer>,
         missing: &[String],
-        floor: Stamp,
+        position: Stamp,
         now: Instant,
     ) {
         let first = answer.as_ref().and_then(|answer| Content::new(&self.source, answer));
@@ -365,7 +370,7 @@ impl Subscribed {
         for PendingJoin { limit, reply, .. } in joins {
             let known = replies.iter().position(|(known, _)| *known == limit);
             let known = known.unwrap_or_else(|| {
-                replies.push((limit, snapshot(content.value(read, limit), missing, floor)));
+                replies.push((limit, snapshot(content.value(read, limit), missing, position)));
                 replies.len() - 1
             });
             let _ = reply.send(Ok(replies[known].1.clone()));
@@ -398,12 +403,12 @@ impl Subscribed {
                     }
                     _ => NewestBar::Unsettled,
                 };
-                self.rest.note_bars(newest, !changes.is_empty());
+                self.idle.note_bars(newest, !changes.is_empty());
                 changes.into_iter().map(Change::from).collect()
             }
             (Some(Content::Statistics(known)), DerivedAnswer::Statistics(read)) => {
                 let activity = std::mem::replace(&mut known.activity, read.activity);
-                self.rest.note_statistics(&read, *known != read);
+                self.idle.note_statistics(&read, *known != read);
 
                 let has_changed = *known != read || activity != read.activity;
                 *known = read;
@@ -474,8 +479,8 @@ fn list(source: &DerivedTopic, answer: &DerivedAnswer) -> Option<String> {
     })
 }
 
-fn snapshot(value: String, missing: &[String], floor: Stamp) -> DerivedSnapshot {
-    DerivedSnapshot { reply: payload::with_missing(value, missing).into(), floor }
+fn snapshot(value: String, missing: &[String], position: Stamp) -> DerivedSnapshot {
+    DerivedSnapshot { reply: payload::with_missing(value, missing).into(), position }
 }
 
 #[cfg(test)]

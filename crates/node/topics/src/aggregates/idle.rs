@@ -1,4 +1,6 @@
-//! Lets a topic of statistics or bars rest while its symbol is silent.
+//! Pauses the polling of statistics or bars while their symbol gets no prices.
+//!
+//! A *signal* says that the symbol has changed at its owner, and ends the pause.
 
 use std::{
     sync::{
@@ -12,26 +14,27 @@ use tickwire_market::bars::Interval;
 
 use crate::{quotes::LastDay, rows::Follow};
 
-/// A changed answer counts twice, and an unchanged one takes one away. From this count on, a topic is read all the time
-/// anyway, and needs no signals.
+/// A topic's `busyness` rises by two with each changed response, and falls by one with each unchanged one. From this
+/// value on, the topic would never pause, so it stops asking for signals.
 const BUSY_FROM: u8 = 6;
 const BUSY_MAX: u8 = 10;
 
-/// The longest rest while time alone changes a topic: a bar is open, or quotes still count in the rate and the spread.
-const SHORT_REST_US: i64 = 5_000_000;
+/// The longest pause while time alone changes a topic: a bar is open, or quotes still count in the rate and the spread.
+const SHORT_PAUSE_US: i64 = 5_000_000;
 
 /// How often an open bar is read although the clock is past its end, because its feed is behind.
-const OVERDUE_REST_US: i64 = 1_000_000;
+const OVERDUE_PAUSE_US: i64 = 1_000_000;
 
-/// The bars can be far behind the signal of their symbol. So a rest is at most this many times as long as the silence.
-const REST_PER_SILENCE: i64 = 7;
+/// The owner may add a price to its bars long after the signal. So a pause is at most this many times as long as the
+/// symbol has been silent.
+const PAUSE_PER_SILENCE: i64 = 7;
 
-/// The first subscriber has just got the statistics. In these ticks, the first signal of the symbol arrives and passes.
+/// For so many ticks, new statistics are not read again. Following a symbol always causes a first signal in this time.
 const FIRST_TICKS: u8 = 4;
 
 /// When a topic must be read again.
 #[derive(Debug, Default)]
-pub(super) struct Rest {
+pub(super) struct IdleBackoff {
     follow: Option<Follow>,
     signal: Arc<Signal>,
     /// Whether the last tick has found no signal.
@@ -58,7 +61,7 @@ impl Wake for Signal {
     }
 }
 
-impl Rest {
+impl IdleBackoff {
     /// Call it with each tick, before the reads. `follow` asks for the signals of the symbol.
     pub(super) fn tick(&mut self, now_us: i64, follow: impl FnOnce(Waker) -> Follow) {
         self.now_us = now_us;
@@ -79,7 +82,7 @@ impl Rest {
         }
     }
 
-    pub(super) fn is_resting(&self) -> bool {
+    pub(super) fn is_paused(&self) -> bool {
         self.now_us < self.until_us
     }
 
@@ -95,7 +98,7 @@ impl Rest {
     /// Takes the answer to a read. The activity does not count for `has_changed`, because time alone changes it.
     pub(super) fn note_statistics(&mut self, statistics: &LastDay, has_changed: bool) {
         let session_ends = statistics.session.as_ref().and_then(|session| session.next_us);
-        let rate_falls = statistics.activity.filter(|it| it.has_quotes()).map(|_| self.now_us + SHORT_REST_US);
+        let rate_falls = statistics.activity.filter(|it| it.has_quotes()).map(|_| self.now_us + SHORT_PAUSE_US);
         self.note(has_changed, session_ends.into_iter().chain(rate_falls).min());
     }
 
@@ -103,8 +106,8 @@ impl Rest {
     pub(super) fn note_bars(&mut self, newest: NewestBar, has_changed: bool) {
         let until_us = match newest {
             NewestBar::Complete => None,
-            NewestBar::Open { end_us } if self.now_us < end_us => Some(end_us.min(self.now_us + SHORT_REST_US)),
-            NewestBar::Open { .. } => Some(self.now_us + OVERDUE_REST_US),
+            NewestBar::Open { end_us } if self.now_us < end_us => Some(end_us.min(self.now_us + SHORT_PAUSE_US)),
+            NewestBar::Open { .. } => Some(self.now_us + OVERDUE_PAUSE_US),
             NewestBar::Unsettled => Some(self.now_us),
         };
         self.note(has_changed, until_us);
@@ -119,7 +122,7 @@ impl Rest {
 
         let minute = Interval::Minute.micros();
         let next_minute = (self.now_us.div_euclid(minute) + 1) * minute;
-        let longest = self.now_us + (self.now_us - self.calm_since_us).saturating_mul(REST_PER_SILENCE).min(minute);
+        let longest = self.now_us + (self.now_us - self.calm_since_us).saturating_mul(PAUSE_PER_SILENCE).min(minute);
         self.until_us = until_us.unwrap_or(i64::MAX).min(next_minute).min(longest);
     }
 }

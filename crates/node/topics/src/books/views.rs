@@ -26,7 +26,7 @@ impl TooManyViews {
 /// The newest message of a view. `None` until the owner has answered, or has failed to.
 pub(super) type Newest = Option<(Bytes, Stamp)>;
 
-/// A query on its way. [`Board::answer`] takes it back.
+/// A query on its way. [`FollowedViews::answer`] takes it back.
 #[derive(Debug)]
 pub(super) struct Question {
     pub(super) symbol: Symbol,
@@ -38,7 +38,7 @@ pub(super) struct Question {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Board {
+pub(super) struct FollowedViews {
     /// Gives views their ids and epochs.
     counter: u64,
     views: HashMap<Topic, View>,
@@ -58,7 +58,7 @@ struct View {
     _counted: Counted,
 }
 
-impl Board {
+impl FollowedViews {
     /// Adds a reader. Call [`leave`](Self::leave) when it leaves.
     pub(super) fn join(
         &mut self,
