@@ -14,7 +14,6 @@ use crate::{
     Symbol,
     halt::{Halt, add_halt, status_json},
     parse_whole,
-    value::with_n,
 };
 
 /// Whether the value of a symbol is live.
@@ -242,15 +241,6 @@ impl JoinSnapshot {
         Some(Latest { symbol, quote, stamp: self.floor.unwrap_or_default(), status: self.status, age, halt: self.halt })
     }
 
-    /// Merges the missed updates: keeps the newest one, with the number of merged updates in `n`.
-    pub fn merge_missed(&mut self) {
-        let merged = self.missed.len() as u64;
-        if let Some(newest) = self.missed.pop() {
-            self.missed.clear();
-            self.missed.push(with_n(&newest, merged));
-        }
-    }
-
     /// The join reply, which is also the payload of `snapshot`: `{quote, epoch, seq, recovered, missed, status, age_us, halt}`.
     #[must_use]
     pub fn to_json(&self) -> Bytes {
@@ -343,16 +333,12 @@ mod tests {
 
     #[test]
     fn join_reply_has_the_documented_json() {
-        let mut reply = snapshot();
+        let reply = snapshot();
         let tag = reply.epoch;
         let expected = format!(
             r#"{{"quote":{{"seq":3}},"epoch":"{tag}","seq":3,"recovered":true,"missed":[{{"seq":2}},{{"seq":3}}],"status":"ok"}}"#
         );
         assert_eq!(reply.to_json(), expected);
-        reply.merge_missed();
-        assert_eq!(reply.missed, ["{\"seq\":3,\"n\":2}"]);
-        reply.merge_missed();
-        assert_eq!(reply.missed.len(), 1);
     }
 
     #[test]
