@@ -194,9 +194,9 @@ fn decode_access(name: &str) -> Access {
 #[test]
 fn limits_of_roles_count_connections_unless_the_core_says_otherwise() {
     let role = r#"{"claim": "roles", "name": "pro", "entitlements": [], "allow": [], "publish": [], "sessions": 1}"#;
-    let released =
+    let without_logins =
         Rules { channels: vec![internal_entry(setting_pattern(ROLE), TOPIC_TYPE, role)], ..Rules::default() };
-    let by_connections = decode(&released);
+    let by_connections = decode(&without_logins);
     assert!(by_connections.limits_connections);
 
     let by_logins = CoreRules { limits_connections: false, ..by_connections };

@@ -131,7 +131,7 @@ impl EdgeNode {
     }
 
     /// Writes the last messages to the queue. Blocks.
-    pub fn close(&self) {
+    pub(crate) fn close(&self) {
         if let Some(queue) = &self.queue {
             queue.close();
         }
@@ -147,7 +147,7 @@ impl EdgeNode {
     }
 
     /// An outage does not make the node unready, because it still serves its clients.
-    pub fn checks(&self) -> Vec<Check> {
+    pub(crate) fn checks(&self) -> Vec<Check> {
         let link_status = self.link_status.lock().clone();
         let cause = link_status.last_error.map(|error| format!(": {error}")).unwrap_or_default();
         let has_rules = self.rules.borrow().is_some();

@@ -40,7 +40,11 @@ impl RecentReads {
 
 impl EdgeNode {
     /// Sends a request to the core cluster at once. No other caller shares its answer.
-    pub fn ask<R: Request>(&self, request: &R, deadline: Duration) -> BoxFuture<'static, Result<R::Answer, CallError>> {
+    pub(crate) fn ask<R: Request>(
+        &self,
+        request: &R,
+        deadline: Duration,
+    ) -> BoxFuture<'static, Result<R::Answer, CallError>> {
         let call =
             |number| self.send(FromEdge::Call(Call { number, is_for_trades: false, body: encode_request(request) }));
         let answer = self.calls.ask(deadline + self.round_trip(), call);

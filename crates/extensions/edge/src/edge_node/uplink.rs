@@ -79,7 +79,7 @@ struct Task {
 
 impl EdgeNode {
     /// Keeps the links to the core cluster until cancelled.
-    pub async fn run(self: Arc<Self>, parts: EdgeParts, cancel: CancellationToken) {
+    pub(crate) async fn run(self: Arc<Self>, parts: EdgeParts, cancel: CancellationToken) {
         let (events, mut received) = mpsc::channel(EVENTS_MAX);
         let started_at = Instant::now();
         let mut task = Task {
