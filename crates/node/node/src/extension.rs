@@ -1,7 +1,8 @@
 //! The interface through which an optional system plugs into a node.
 //!
-//! An extension adds its ports, routes and stored rows to the [`Registry`] while the node is built. From then on, the node calls it as an
-//! [`Extension`]. The interface is private, because extensions use many internal types of the core.
+//! An extension adds its ports, routes and stored rows to the [`Registry`] while the node is built. From then on, the
+//! node calls it as an [`Extension`]. The interface is not public, because extensions use many internal types of the
+//! core.
 
 use std::sync::Arc;
 
@@ -25,30 +26,35 @@ pub struct Registry {
     pub ports: Vec<Port>,
     pub http: AddedRoutes,
     pub grpc: Vec<Router>,
+    /// The full names of the gRPC services for which the health service reports the node's readiness.
+    pub grpc_services: Vec<&'static str>,
     pub admin: Vec<Router<Arc<Observer>>>,
     pub rows: Vec<Box<dyn SavedRows>>,
 }
 
 /// An optional system on a running node. [`Observable`] adds its health checks, metrics and views.
 pub trait Extension: Observable {
-    /// Does the extension's work for a phase. The node waits for it before the next phase, within the deadline of a drain.
+    /// Does the extension's work for a phase. The node waits for it before the next phase, within the deadline of a
+    /// drain.
     fn enter<'a>(&'a self, phase: Phase<'a>, node: &'a Arc<Node>) -> BoxFuture<'a, ()>;
 
     /// Registers the requests that the extension answers for other nodes.
     fn serve_peers(&self, _handlers: &mut Handlers) {}
 
-    /// The Phoenix channel of a route, if its clients write to this extension. The node adds the check of permissions, and presence.
+    /// The Phoenix channel for a route whose clients write to this extension. The node adds the permission check and
+    /// presence.
     fn channel(&self, _settings: &ActiveSettings, _route: Route) -> Option<Arc<dyn Kind>> {
         None
     }
 
-    /// Puts a check in front of the channel of a `[[channel]]` entry.
+    /// Puts a check in front of the channel of a channel rule.
     fn guard(&self, _entry: &ChannelSetting, channel: Arc<dyn Kind>) -> Arc<dyn Kind> {
         channel
     }
 }
 
-/// The life of a node, in order. Extensions enter the phases of the start one after the other, and those of the drain concurrently.
+/// The phases of a node's life, in order. During the start, extensions enter each phase one after another. During the
+/// drain, they enter it concurrently.
 #[derive(Clone, Copy)]
 pub enum Phase<'a> {
     /// The store is about to be loaded. If other nodes have data directories too, saved topics must wait for those.
@@ -63,13 +69,13 @@ pub enum Phase<'a> {
     Running,
     /// New settings are in force, but the former feeds still run. This phase and the next repeat with each reload.
     Reloading,
-    /// The feeds of the core follow the new settings.
+    /// The core's own feeds now run with the new settings.
     Reloaded,
     /// The node is no longer ready, but still has its symbols and clients.
     Draining,
-    /// The sockets are closed. Users' code ends first, because it can publish to sessions.
+    /// The sockets are closed. Custom code and scripts end first, because they can publish to the sessions of devices.
     EndingPrograms(&'a Deadline),
-    /// Sessions move to other nodes before topics do, because their wills can go to rooms.
+    /// The sessions of devices move to other nodes before topics do, because an MQTT will can be published to a room.
     MovingSessions,
     /// Topics and feeds move to other nodes.
     MovingTopics,
@@ -81,5 +87,6 @@ pub enum Phase<'a> {
     Ended,
 }
 
-/// Whether a new home must wait for the folders of absent nodes. It gets the nodes that the home knows, and whether one of them has the topic.
+/// Whether the new leader of a topic must wait for the data directories of absent nodes. The arguments are the nodes
+/// that the leader knows, and whether one of them has the topic.
 pub type AwaitsFolders = Arc<dyn Fn(&[NodeId], bool) -> bool + Send + Sync>;

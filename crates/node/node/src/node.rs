@@ -1,4 +1,4 @@
-//! The parts of the ticker on one node. Protocols, operators' tools and extensions take what they need from here.
+//! The core's parts on one node. Protocols, operators' tools and extensions take what they need from here.
 
 use std::{ops::Deref, sync::Arc};
 
@@ -30,7 +30,8 @@ use tickwire_topics::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// The cluster, the topics in memory, and the access to them. It exists before the socket workers, so code that runs on them can hold it.
+/// The cluster, the topics in memory, and the access to them. It exists before the socket workers, so code that runs on
+/// them can hold it.
 #[derive(Debug)]
 pub struct Core(Opaque<CoreParts>);
 
@@ -77,7 +78,8 @@ pub struct CoreParts {
 }
 
 impl Core {
-    /// Runs an essential task until the end of the drain. After a panic, `run` is called again with another clone of `part`.
+    /// Runs an essential task until the end of the drain. After a panic, `run` is called again with another clone of
+    /// `part`.
     pub fn supervise<P, T>(
         &self,
         name: &'static str,

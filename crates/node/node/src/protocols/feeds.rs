@@ -1,6 +1,7 @@
-//! The running feeds. Each feed has its own group of tasks, so that a reload can replace one feed without touching the others.
+//! The running feeds. Each feed has its own group of tasks, so that a reload can replace one feed without touching the
+//! others.
 
-mod past;
+mod history;
 mod sink;
 mod venues;
 
@@ -8,8 +9,8 @@ use std::{sync::Arc, time::Duration};
 
 use tickwire_access::settings::ActiveSettings;
 use tickwire_feeds::{
-    BookOptions, FeedConfig, FeedHealth, FeedKind, FeedState, FeedStatus, Feeds, Offered, QuoteSink,
-    Refusal, SinkError, WebSocketFeed, simulated::SimulatedPast,
+    BookOptions, FeedConfig, FeedHealth, FeedKind, FeedState, FeedStatus, Feeds, Offered, QuoteSink, SinkError,
+    WebSocketFeed, simulated::SimulatedPast,
 };
 use tickwire_market::{BookBudget, Decimal, Quote, SignedSymbols, Symbol};
 use tickwire_runtime::lifecycle::Tasks;
@@ -81,7 +82,8 @@ impl RunningFeeds {
         Self { venues, sink, node: Arc::clone(node), root, running: parking_lot::Mutex::default() }
     }
 
-    /// Runs exactly the configured feeds. Feeds with an unchanged configuration keep running. The others are stopped before new ones start.
+    /// Runs exactly the configured feeds. Feeds with an unchanged configuration keep running. The others are stopped
+    /// before new ones start.
     pub async fn replace(&self, settings: &ActiveSettings) {
         self.replace_local(settings).await;
         self.venues.replace(settings).await;
@@ -103,7 +105,8 @@ impl RunningFeeds {
             tracing::warn!("feed did not stop in time and was abandoned");
         }
 
-        // In a cluster, another node may play the same files, and its trades must have the same ids.
+        // A replay may give its trades new ids after an earlier run, but only on a single node. In a cluster, another
+        // node may play the same files, and both must use the same ids.
         let node = &self.node;
         let has_earlier_run =
             node.peers.is_single_node() && (!node.persistence.is_loaded() || node.market.symbols() > 0);
@@ -193,10 +196,10 @@ impl QuoteSink for NodeSink {
     }
 
     async fn last_prices(&self, symbols: Vec<Symbol>) -> Vec<(Symbol, Decimal)> {
-        past::last_prices(&self.node, symbols).await
+        history::last_prices(&self.node, symbols).await
     }
 
     async fn fill_past(&self, past: SimulatedPast) {
-        past::fill(&self.node, past).await;
+        history::fill(&self.node, past).await;
     }
 }

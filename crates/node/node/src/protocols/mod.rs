@@ -1,4 +1,4 @@
-//! The protocols by which clients, devices, sites and feeds reach a node.
+//! The protocols by which clients, devices, edge nodes and feeds reach a node.
 
 pub mod feeds;
 pub mod grpc;

@@ -26,7 +26,8 @@ struct Inner {
     detail: Cow<'static, str>,
     headers: Vec<(HeaderName, HeaderValue)>,
     extra: Map<String, Value>,
-    /// Whether an `EventSource` gets the response. Only limits set this, because they refuse requests that reach no route.
+    /// Whether an `EventSource` gets the response. Only limits set this, because they refuse requests that reach no
+    /// route.
     for_event_source: bool,
 }
 
@@ -75,7 +76,8 @@ impl HttpProblem {
         Self::new(StatusCode::FORBIDDEN, code, "This is not allowed", detail)
     }
 
-    /// 401 if the credentials are missing or invalid, 403 if they lack a right, 503 if they cannot be checked at the moment.
+    /// 401 if the credentials are missing or invalid, 403 if they lack a permission, 503 if they cannot be checked at
+    /// the moment.
     pub(crate) fn denied(cause: &Denied, detail: String) -> Self {
         gate::log_denied(cause);
         Self::of_denied(cause, detail)
@@ -177,7 +179,8 @@ impl IntoResponse for HttpProblem {
             return response;
         }
         let mut response = event_source::soften(response);
-        // The limits do not know which origins may read. The code of a limit is no secret.
+        // Any page may read this response. The limits do not know which origins are allowed, and the code of a limit is
+        // no secret.
         response.headers_mut().insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, HeaderValue::from_static("*"));
         response
     }

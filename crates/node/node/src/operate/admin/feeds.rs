@@ -7,10 +7,11 @@ use serde_json::Value;
 use super::LOAD_TIMEOUT;
 use crate::operate::observe::{Observer, Row, ViewQuery, rows::feed_row};
 
-/// Enough for ten feeds on a hundred nodes.
+/// Enough rows for ten feeds on a hundred nodes.
 const ROWS_MAX: usize = 1_000;
 
-/// The feeds of this node. One on standby has the state of the node that runs it in `runner`, which is `null` if none has answered.
+/// The feeds of this node. For a feed on standby, `runner` has its state on the node that runs it, or `null` if no such
+/// node has responded.
 pub(super) async fn describe(state: &Arc<Observer>) -> Vec<Row> {
     let feeds = state.feeds.status();
     let others = if feeds.iter().any(|feed| feed.is_standby) { of_cluster(state).await } else { None };

@@ -1,4 +1,5 @@
-//! `GET /debug/heap`: the code that has allocated memory. Only programs of `make heap-profile` have it, because it slows down every allocation.
+//! `GET /debug/heap`: the code that has allocated memory. Only binaries built by `make heap-profile` have this route,
+//! because it slows down every allocation.
 
 use std::time::Duration;
 
@@ -49,7 +50,7 @@ pub(super) async fn profile(params: Result<Query<HeapParams>, QueryRejection>) -
     let written = tokio::task::spawn_blocking(move || {
         drop(profiler);
         let profile = std::fs::read(&file);
-        // The profile is in memory now.
+        // The profile has been read, so a file that cannot be removed does no harm.
         let _ = std::fs::remove_file(&file);
         profile
     });

@@ -28,10 +28,10 @@ use crate::{
 const DURATION: Duration = Duration::from_mins(1);
 const PER_SECOND: usize = 100;
 
-/// The most characters of a message.
+/// Longer messages are cut to this many characters.
 const TEXT_MAX: usize = 2_000;
 
-/// The most topics at once, as many as `/observe/sockets` lists of a socket.
+/// The most topics in one request. `/observe/sockets` lists as many for each socket.
 const TOPICS_MAX: usize = 5;
 
 /// Sends a JSON object for each message, one on each line.
@@ -75,7 +75,7 @@ pub(super) async fn follow(
         Some((Ok::<_, Infallible>(lines), watching))
     });
     let headers = [(header::CONTENT_TYPE, "application/x-ndjson"), (header::CACHE_CONTROL, "no-store")];
-    // The stream mixes the private messages of different clients.
+    // The stream mixes the private messages of different clients, which its compressed size could reveal.
     Ok(compression::exempt((headers, Body::from_stream(lines)).into_response()))
 }
 

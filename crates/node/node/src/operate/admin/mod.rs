@@ -86,8 +86,8 @@ async fn compress(request: Request, next: Next) -> Response {
     if let Some(coding) = coding { coding.apply(response) } else { response }
 }
 
-/// Loopback is no exception, because other users, sidecars and the operator's own browser reach it too. The route gets
-/// the key's `Principal` as an extension of the request.
+/// Requires an admin key. Loopback is no exception, because other users, sidecars and the operator's own browser reach
+/// it too. The route gets the key's `Principal` as an extension of the request.
 async fn require_admin_key(
     State(state): State<Arc<Observer>>,
     mut request: Request,

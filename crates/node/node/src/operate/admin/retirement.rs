@@ -1,4 +1,4 @@
-//! Nodes that leave for good: `tickwire cluster retire` and `forget`.
+//! Routes for nodes that leave for good: `tickwire cluster retire` and `forget`.
 
 use std::sync::Arc;
 
@@ -49,7 +49,7 @@ fn obstacle(state: &Observer) -> Option<&'static str> {
     } else if !state.lifecycle.health.is_started() || state.lifecycle.health.is_draining() {
         Some("The node starts or drains; try again when it is ready.")
     } else if state.persistence.has_folder() && state.persistence.heirs().is_empty() {
-        Some("No other ready node has an embedded store and a version from 0.5.0 on; start one first.")
+        Some("No other ready node has an embedded store; start one first.")
     } else {
         None
     }

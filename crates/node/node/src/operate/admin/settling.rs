@@ -12,7 +12,7 @@ use crate::Node;
 #[derive(Debug, Clone, Copy, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Pending {
-    /// Not all expected nodes have started with their stores. Spare addresses of discovery do not count.
+    /// Not all expected nodes have started with their stores. Nodes that only discovery names are not waited for.
     Formation,
     /// A member is joining, is draining, or has no link.
     Members,

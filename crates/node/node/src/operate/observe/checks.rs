@@ -37,7 +37,7 @@ impl Observer {
         checks.push(self.history_health().check());
         checks.extend(self.extensions.iter().flat_map(|extension| extension.checks()));
         checks.extend(self.feeds.status().iter().map(feed_check));
-        // `/readyz` has a line for each check, and errors can quote other servers.
+        // `/readyz` has one line for each check, but an error from another server can contain line breaks.
         for text in
             checks.iter_mut().flat_map(|check| [&mut check.problem, &mut check.note, &mut check.finding]).flatten()
         {
@@ -63,7 +63,8 @@ fn check(name: &str, is_healthy: bool, problem: &str) -> Check {
     Check::new(name, (!is_healthy).then(|| problem.to_owned()))
 }
 
-/// A feed that reconnects does not make the node unready: its source may return at any moment, and is down for the other nodes too.
+/// A feed that reconnects does not make the node unready: its source may return at any moment, and is down for the
+/// other nodes too.
 fn feed_check(status: &NodeFeedStatus) -> Check {
     let feed = &status.feed;
     let gave_up = || feed.last_error.clone().unwrap_or_else(|| "given up".to_owned());

@@ -48,12 +48,12 @@ impl Observer {
         let observer = Arc::clone(self);
         handlers.serve(move |_, ReadLoad| ready(observer.load()));
         let observer = Arc::clone(self);
-        handlers.serve(move |_, query: ViewQuery| observer.own_rows(query));
+        handlers.serve(move |_, query: ViewQuery| observer.local_rows(query));
         let observer = Arc::clone(self);
         handlers.on_view_changed(move |view| observer.view_changed(view));
     }
 
-    /// The loads of all nodes. The deadline applies to each node.
+    /// The load of each node. The deadline applies to each node.
     pub async fn loads(&self, deadline: Duration) -> Vec<NodeAnswer<NodeLoad>> {
         self.peers.ask_all(&ReadLoad, ready(self.load()).boxed(), deadline).await
     }
@@ -74,7 +74,8 @@ impl Observer {
         if query.view == "events" {
             return Observed { rows: self.event_rows(query, node).await, missing: Vec::new() };
         }
-        // The nodes do not know all columns. Long lists are filtered by their names on each node.
+        // Some columns are added only here, so short lists are fetched whole and filtered afterwards. Long lists are
+        // filtered on each node.
         let is_short = !matches!(query.view.as_str(), "sockets" | "closed" | "late") && query.merged_by().is_none();
         let filter = if is_short { String::new() } else { query.filter.clone() };
         let limit = if is_short { usize::MAX } else { query.limit };
@@ -90,7 +91,8 @@ impl Observer {
         }
         if let Some(column) = query.merged_by() {
             if !self.peers.is_single_node() {
-                // Another node may have more sockets of a topic or user without listing it.
+                // A topic or user can be among the first rows of one node but not of another, so the totals need a
+                // second request for exactly these names.
                 let name = |row: &Row| row.get(column).and_then(|name| name.as_str()).map(str::to_owned);
                 let only: Vec<_> = merge(observed.rows, column).iter().filter_map(name).collect();
                 observed.rows = match only.is_empty() {
@@ -165,11 +167,11 @@ impl Observer {
                     if query.view == "nodes" { vec![unanswered(error)] } else { Vec::new() }
                 }
             };
-            for own in rows {
+            for reported in rows {
                 let mut row = if query.view == "nodes" { member.map(member_columns) } else { None }.unwrap_or_default();
                 row.insert("node".to_owned(), json!(&*id.name));
-                // A node knows first that it drains.
-                row.extend(own);
+                // The node's own columns take precedence, because it knows before the others that it is draining.
+                row.extend(reported);
                 if let (Some(member), Some(local)) = (member, local) {
                     locate_admin_port(&mut row, member, local);
                 }
@@ -186,39 +188,42 @@ impl Observer {
         only: Option<&str>,
     ) -> Vec<(NodeId, Result<Option<Vec<Row>>, CallError>)> {
         let Some(name) = only else {
-            let answers = self.peers.ask_all(query, self.own_rows(query.clone()), DEADLINE).await;
+            let answers = self.peers.ask_all(query, self.local_rows(query.clone()), DEADLINE).await;
             return answers.into_iter().map(|answer| (answer.node, answer.answer)).collect();
         };
         let Some(node) = find_node(&self.peers, name) else { return Vec::new() };
         let is_local = node == *self.peers.local();
         let answer = if is_local {
-            Ok(self.own_rows(query.clone()).await)
+            Ok(self.local_rows(query.clone()).await)
         } else {
             self.peers.ask(&node, query, DEADLINE).await
         };
         vec![(node, answer)]
     }
 
-    fn own_rows(self: &Arc<Self>, query: ViewQuery) -> BoxFuture<'static, Option<Vec<Row>>> {
+    fn local_rows(self: &Arc<Self>, query: ViewQuery) -> BoxFuture<'static, Option<Vec<Row>>> {
         let observer = Arc::clone(self);
         async move { observer.rows(&query).await }.boxed()
     }
 }
 
-/// The row of a node without an answer. Its last reported state may be wrong: a dead node stays a member for some seconds.
+/// The row of a node that has not responded. Its last reported state may be wrong: a dead node stays a member for some
+/// seconds.
 fn unanswered(error: CallError) -> Row {
     let state = (error != CallError::NotUnderstood).then(|| ("state".to_owned(), json!("unreachable")));
     Row::from_iter(state)
 }
 
-/// Replaces the address that the admin port of a node is bound to by the one at which operators reach it, or removes it.
+/// Replaces the address that the admin port of a node is bound to by the one at which operators reach it, or removes
+/// it.
 fn locate_admin_port(row: &mut Row, member: &MemberReport, local: &MemberReport) {
     let bound = row.remove("admin").and_then(|bound| bound.as_str()?.parse().ok());
     let address = bound.and_then(|bound| admin_address(bound, member.address.ip(), local.address.ip()));
     row.extend(address.map(|address| ("admin".to_owned(), json!(address))));
 }
 
-/// `host` is the address of that node in the cluster, `local_host` this node's. A single node has none.
+/// The address at which operators reach an admin port. `host` is the cluster address of that port's node, and
+/// `local_host` that of this node. Both are unspecified on a single node.
 fn admin_address(bound: SocketAddr, host: IpAddr, local_host: IpAddr) -> Option<SocketAddr> {
     if bound.ip().is_unspecified() {
         return (!host.is_unspecified()).then(|| SocketAddr::new(host, bound.port()));

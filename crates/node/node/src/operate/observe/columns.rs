@@ -1,4 +1,5 @@
-//! The columns of each view, for terminals and pages. The most important ones come first, because a narrow screen shows only those that fit.
+//! The columns of each view, for terminals and pages. The most important ones come first, because a narrow screen shows
+//! only those that fit.
 
 use serde::Serialize;
 

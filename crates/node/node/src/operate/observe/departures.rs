@@ -1,4 +1,5 @@
-//! The nodes that have left the cluster a short time ago. They stay in the list of nodes, so that an operator who comes later still sees them.
+//! The nodes that have left the cluster a short time ago. They stay in the list of nodes, so that an operator who comes
+//! later still sees them.
 
 use std::{
     collections::BTreeMap,
@@ -27,7 +28,7 @@ struct LastSeen {
 }
 
 impl Observer {
-    /// Takes every new view, so that the row of a node is never missing.
+    /// Must be called for every change of the membership, or a node that was a member only briefly would have no row.
     pub fn view_changed(&self, view: &View) {
         self.departures.update(view.members(), |node| self.mode.has_said_goodbye(node), Instant::now());
     }

@@ -18,8 +18,8 @@ use super::Observer;
 const INTERVAL: Duration = Duration::from_secs(10);
 const KEPT: usize = 7;
 
-/// An estimate of the memory of a symbol without its bars and updates: its value, its name and its entries in all tables. Nodes with 20,000 and 40,000
-/// symbols need 2.4 to 3.4 KiB for each.
+/// An estimate of the memory of a symbol without its bars and updates: its value, its name and its entries in all
+/// tables. Nodes with 20,000 and 40,000 symbols need 2.4 to 3.4 KiB for each.
 const SYMBOL_BYTES: u64 = 2_560;
 
 /// A part of the memory.
@@ -105,7 +105,7 @@ impl Observer {
         let counted = |name| Counters::whole(counters.sum(name));
         let mut parts = vec![
             ("sockets", sockets.sockets as u64),
-            // Those that are kept for clients that resume.
+            // The replay buffers.
             ("updates", counted(tickwire_market::metrics::RING_BYTES)),
             ("bars", (self.quotes.bars.memory() + self.quotes.trade_bars.memory()) as u64),
             ("trades", counted(tickwire_market::metrics::TRADES_BYTES)),

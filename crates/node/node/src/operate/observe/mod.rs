@@ -1,6 +1,7 @@
 //! The state of a node for operators: its checks, its metrics, and lists of its sockets, topics, threads and queues.
 //!
-//! Each list is a [`View`]. Its rows are JSON objects, so that nodes of different versions can show their rows in one table.
+//! Each list is a [`View`]. Its rows are JSON objects, so that nodes of different versions can show their rows in one
+//! table.
 
 mod checks;
 mod cluster;
@@ -95,10 +96,10 @@ pub trait Observable: Send + Sync + fmt::Debug {
         Box::pin(async move { Vec::new() })
     }
 
-    /// Adds the rows that follow from the answers of all nodes.
+    /// Adds rows that can only be derived from the rows of all nodes together.
     fn complete(&self, _view: &str, _rows: &mut Vec<Row>) {}
 
-    /// Adds to the answer of `GET /cluster`.
+    /// Adds to the response of `GET /cluster`.
     fn describe(&self, _cluster: &mut serde_json::Value) {}
 }
 

@@ -58,14 +58,14 @@ impl Rates {
     pub(super) fn threads(&self) -> Vec<(u32, String, f64)> {
         let used = |(number, (name, after)): (&u32, &(String, Duration))| {
             let before = self.before.threads.get(number).map_or(Duration::ZERO, |(_, before)| *before);
-            let share = after.saturating_sub(before).as_secs_f64() / self.seconds();
-            (*number, name.clone(), (1000.0 * share).round() / 10.0)
+            let fraction = after.saturating_sub(before).as_secs_f64() / self.seconds();
+            (*number, name.clone(), (1000.0 * fraction).round() / 10.0)
         };
         self.after.threads.iter().map(used).collect()
     }
 
-    /// The delivery lag that this share of the updates did not exceed. `None` without updates.
-    pub(super) fn lag(&self, share: f64) -> Option<Duration> {
-        self.after.lag.since(&self.before.lag).quantile(share)
+    /// The delivery lag that this fraction of the updates did not exceed. `None` without updates.
+    pub(super) fn lag(&self, fraction: f64) -> Option<Duration> {
+        self.after.lag.since(&self.before.lag).quantile(fraction)
     }
 }

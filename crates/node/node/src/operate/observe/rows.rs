@@ -38,7 +38,7 @@ impl Observer {
         for extension in &self.extensions {
             rows.extend(extension.rows(query).await);
         }
-        // These lists are long, so each part has chosen its rows already.
+        // For these long lists, the workers and extensions have already filtered, sorted and limited their rows.
         if !matches!(view.name, "sockets" | "topics" | "users") {
             rows.retain(|row| matches(row, &query.filter));
             sort(&mut rows, &query.sort, query.reverse);
@@ -51,7 +51,7 @@ impl Observer {
         let rates = self.rates().await;
         let cpu: f64 = rates.threads().iter().map(|(.., percent)| percent).sum();
         let memory = memory::usage();
-        let lag = |share| rates.lag(share).map(|lag| number(lag.as_secs_f64() * 1000.0));
+        let lag = |fraction| rates.lag(fraction).map(|lag| number(lag.as_secs_f64() * 1000.0));
         let refused =
             [metrics::REFUSED, tickwire_channels::metrics::JOINS_REFUSED, tickwire_channels::metrics::MESSAGES_REFUSED];
         let mut problems: Vec<_> = self

@@ -12,7 +12,8 @@ use super::{
     rows::{row, seconds},
 };
 
-/// A socket is slow if it has accepted no data for this long, or if this much waits for it. Healthy clients block for moments after a burst.
+/// A socket is slow if it has accepted no data for this long, or if this much waits for it. Healthy clients block for
+/// moments after a burst.
 const BLOCKED_MIN: Duration = Duration::from_secs(1);
 const WAITING_BYTES_MIN: u64 = 256 * 1024;
 
@@ -20,7 +21,7 @@ fn is_slow(blocked: Option<Duration>, waiting_bytes: u64) -> bool {
     blocked.is_some_and(|blocked| blocked >= BLOCKED_MIN || waiting_bytes >= WAITING_BYTES_MIN)
 }
 
-/// Gives the row of a socket the state `slow` if its client is. The row may come from a node of an older version.
+/// Adds the column `state` to a socket's row, which is `slow` or `ok`.
 pub(crate) fn mark_slow(socket: &mut Row) {
     let blocked = socket.get("blocked_s").and_then(Value::as_f64);
     let blocked = blocked.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());

@@ -33,7 +33,8 @@ pub(crate) fn matches(row: &Row, filter: &str) -> bool {
     filter.is_empty() || row.values().filter_map(Value::as_str).any(|text| text.to_lowercase().contains(&filter))
 }
 
-/// Adds up the rows of all nodes that have the same text in a column. Each node gets all messages of a topic, so these do not add up.
+/// Adds up the rows of all nodes that have the same text in a column. The rates of published messages are not added up,
+/// because each node gets all messages of a topic.
 pub(crate) fn merge(rows: Vec<Row>, column: &str) -> Vec<Row> {
     let is_topic = column == "topic";
     let mut merged: BTreeMap<String, Row> = BTreeMap::new();

@@ -1,4 +1,4 @@
-//! The rows of live venues in the view `streams`.
+//! The rows of exchange feeds in the view `streams`.
 
 use serde_json::json;
 use tickwire_feeds::{RuleActivity, WebSocketFeed};
@@ -9,7 +9,8 @@ use super::{
 };
 use crate::protocols::feeds::NodeFeedStatus;
 
-/// One row for the feed. The node that runs it adds one for each rule, and one for the symbols without data.
+/// One row for the feed. The node that runs it adds one for each rule of its profile, and one for the symbols without
+/// data.
 pub(super) fn venue_rows(feed: &WebSocketFeed) -> Vec<Row> {
     let status = NodeFeedStatus::of_venue(feed);
     let stream = format!("feed {}", status.feed.name);

@@ -6,7 +6,7 @@ use std::{
 };
 
 use tickwire_feeds::{Offered, QuoteSink, Refusal, SinkError};
-use tickwire_market::{Batch, BookBudget, Market, Quote, STORE_NOT_OPEN, Symbol};
+use tickwire_market::{Batch, BookBudget, Market, Quote, STORE_NOT_OPEN};
 use tickwire_runtime::traces::Traces;
 use tickwire_timing::Throttle;
 
@@ -76,7 +76,7 @@ impl QuoteSink for FeedSink {
                 Some(quote) => {
                     let code = rejected.rejection.code();
                     let refusal = quote.book().map(|_| Refusal::of_code(code));
-                    // The feed repairs a gap by itself.
+                    // A gap in a book is not worth a log line, because the feed repairs it by itself.
                     if refusal != Some(Refusal::Lost) {
                         self.log_rejection(&quote, code);
                     }

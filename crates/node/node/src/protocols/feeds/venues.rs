@@ -1,4 +1,5 @@
-//! The feeds of the kind `websocket`. Each is a singleton, because the nodes share one configuration and venues count connections.
+//! The feeds of the kind `websocket`. Each is a singleton, because the nodes share one configuration and exchanges
+//! limit the number of connections.
 
 use std::{collections::BTreeMap, sync::Arc};
 

@@ -72,7 +72,7 @@ impl Call {
         });
         let answered = answered.catch_unwind().await.unwrap_or_else(|_| Err(GrpcError::internal()));
         match answered {
-            Ok(answers) => Ok(Response::new(Box::pin(CountedAnswers { answers, call: self }))),
+            Ok(answers) => Ok(Response::new(Box::pin(CountedResponses { answers, call: self }))),
             Err(error) => {
                 let status = Status::from(error);
                 self.ended(status.code());
@@ -93,13 +93,14 @@ impl Drop for Inner {
     }
 }
 
-/// Records in the call how its answers ended. If the client disconnects, they are dropped and the call counts as cancelled.
-struct CountedAnswers<E> {
+/// Records in the call how its stream of responses ended. If the client disconnects, they are dropped and the call
+/// counts as cancelled.
+struct CountedResponses<E> {
     answers: Answers<E>,
     call: Call,
 }
 
-impl<E> Stream for CountedAnswers<E> {
+impl<E> Stream for CountedResponses<E> {
     type Item = Result<E, Status>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {

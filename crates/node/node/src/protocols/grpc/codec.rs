@@ -1,5 +1,5 @@
-//! Decodes messages from clients. Repeated fields are counted first, because 4 MB can hold two million empty quotes or topics, which would take
-//! 1 GB of memory.
+//! Decodes messages from clients. Repeated fields are counted first, because 4 MB can hold two million empty quotes or
+//! topics, which would take 1 GB of memory.
 
 use std::marker::PhantomData;
 
@@ -9,10 +9,7 @@ use prost::{
     encoding::{DecodeContext, WireType, decode_key, skip_field},
 };
 use tickwire_market::{Batch, SignedSymbols, decode_signed_publish};
-use tickwire_proto::{
-    v1 as pb,
-    v1::{GetQuoteRequest, SubscribeRequest, WatchRequest},
-};
+use tickwire_proto::v1::{SubscribeRequest, WatchRequest};
 use tickwire_topics::{reading::ReadError, watchlist::WatchlistError};
 use tonic::{
     Code, Status,
@@ -20,18 +17,18 @@ use tonic::{
 };
 
 use super::{
-    encode::{Answer, AnswerEncoder},
+    encode::{Answer, ResponseEncoder},
     error::GrpcError,
 };
 
-/// A message or the reason why it is malformed. This is not an error of the transport, so that the method can still report what it did with
-/// earlier messages.
+/// A message or the reason why it is malformed. This is not an error of the transport, so that the method can still
+/// report what it did with earlier messages.
 pub(crate) type Decoded<D> = Result<D, GrpcError>;
 
 /// What decoding needs to know about the node.
 #[derive(Debug, Clone, Default)]
 pub struct ReadRules {
-    /// The most repeated parts of a message.
+    /// The most quotes, topics or symbols in one message.
     pub limit: usize,
     pub signed: SignedSymbols,
 }
@@ -84,21 +81,15 @@ impl Read for WatchRequest {
     }
 }
 
-/// Implements [`Read`] for messages without repeated fields.
-macro_rules! read_single {
-    ($($message:ty),*) => {$(
-        impl Read for $message {
-            fn read(message: &[u8], _: &ReadRules) -> Decoded<Self> {
-                Self::decode(message).map_err(|error| malformed(&error))
-            }
-        }
-    )*};
+/// A message whose repeated fields are not counted first. Use it only if it has none, or if the client is trusted.
+#[derive(Debug)]
+pub struct Plain<M>(pub M);
+
+impl<M: Message + Default + 'static> Read for Plain<M> {
+    fn read(message: &[u8], _: &ReadRules) -> Decoded<Self> {
+        M::decode(message).map(Self).map_err(|error| malformed(&error))
+    }
 }
-
-read_single!(GetQuoteRequest, pb::ChangeStateRequest, pb::SendCommandRequest, pb::ListDevicesRequest);
-
-// Its lists are not counted first, because it is read only after the key of its site was checked.
-read_single!(tickwire_proto::mesh::v1::FromSite);
 
 /// Encodes `E` and decodes `D`.
 #[derive(Debug)]
@@ -116,11 +107,11 @@ impl<E, D> Codec<E, D> {
 impl<E: Answer, D: Read> tonic::codec::Codec for Codec<E, D> {
     type Encode = E;
     type Decode = Decoded<D>;
-    type Encoder = AnswerEncoder<E>;
+    type Encoder = ResponseEncoder<E>;
     type Decoder = Self;
 
     fn encoder(&mut self) -> Self::Encoder {
-        AnswerEncoder::new()
+        ResponseEncoder::new()
     }
 
     fn decoder(&mut self) -> Self::Decoder {
@@ -205,7 +196,7 @@ mod tests {
         let read =
             |message: &[u8]| reason_of(SubscribeRequest::read(message, &3.into()).map(|request| request.topics.len()));
         let topics = |count| {
-            pb::SubscribeRequest { topics: vec![String::new(); count], max_rate_ms: 5, ..Default::default() }
+            SubscribeRequest { topics: vec![String::new(); count], max_rate_ms: 5, ..Default::default() }
                 .encode_to_vec()
         };
         assert_eq!(read(&topics(3)), Ok(3));

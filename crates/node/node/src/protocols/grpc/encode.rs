@@ -8,7 +8,7 @@ use prost::{
     encoding::{WireType, encode_key, encode_varint, encoded_len_varint},
 };
 use tickwire_market::{Halt, decode::update_from_json};
-use tickwire_proto::{v1 as complete, v1 as pb, v1::subscribe_response};
+use tickwire_proto::{v1 as pb, v1::subscribe_response};
 use tickwire_pubsub::{Broadcast, Class, Delivery, FrameSlot, Payload, Role, Topic};
 use tickwire_topics::reading::{ReadPermit, TopicType, is_quote, progress::Advance};
 use tonic::{
@@ -30,15 +30,15 @@ impl<M: Message + 'static> Answer for M {
 
 /// Encodes `E`.
 #[derive(Debug)]
-pub(crate) struct AnswerEncoder<E>(PhantomData<fn(E)>);
+pub(crate) struct ResponseEncoder<E>(PhantomData<fn(E)>);
 
-impl<E> AnswerEncoder<E> {
+impl<E> ResponseEncoder<E> {
     pub(super) fn new() -> Self {
         Self(PhantomData)
     }
 }
 
-impl<E: Answer> Encoder for AnswerEncoder<E> {
+impl<E: Answer> Encoder for ResponseEncoder<E> {
     type Item = E;
     type Error = Status;
 
@@ -50,8 +50,8 @@ impl<E: Answer> Encoder for AnswerEncoder<E> {
     fn buffer_settings(&self) -> BufferSettings {
         /// Each call keeps a buffer of this size, and a subscription can last for days.
         const BUFFER: usize = 1024;
-        /// Messages that are ready at the same time are sent in frames of about this size, about fifty messages. Each call keeps up to twice
-        /// this much memory, also while it is idle.
+        /// Messages that are ready at the same time are sent in frames of about this size, about fifty messages. Each
+        /// call keeps up to twice this much memory, also while it is idle.
         const FRAME: usize = 4 * 1024;
         BufferSettings::new(BUFFER, FRAME)
     }
@@ -66,7 +66,7 @@ pub enum EncodedResponse {
     Update {
         topic: Topic,
         body: Bytes,
-        /// The number of merged updates.
+        /// The number of conflated updates.
         n: u64,
     },
 }
@@ -92,7 +92,7 @@ impl EncodedResponse {
                 return status.encode(&message.topic);
             }
             let typed = topic_type().to_protobuf(&message.topic, Some(&message.event), payload.bytes());
-            encode(&message.topic, typed.ok_or_else(|| event(&message.event, payload, *n)))
+            encode(&message.topic, typed.unwrap_or_else(|| event(&message.event, payload, *n)))
         };
         Some(Self::Complete(match n {
             1 => message.frame(shared, || Some(build(&message.payload)))?.clone(),
@@ -101,14 +101,14 @@ impl EncodedResponse {
     }
 
     pub(super) fn clock(advance: Advance) -> Self {
-        let message = Some(complete::subscribe_response::Message::ClockMs(advance.ms));
-        Self::Complete(complete::SubscribeResponse { topic: String::new(), message }.encode_to_vec().into())
+        let message = Some(subscribe_response::Message::ClockMs(advance.ms));
+        Self::Complete(pb::SubscribeResponse { topic: String::new(), message }.encode_to_vec().into())
     }
 
     /// Encodes the first value of a topic.
     pub(super) fn first(permit: &ReadPermit, json: Bytes) -> Self {
         let typed = permit.topic_type().to_protobuf(permit.name(), None, &json);
-        Self::Complete(encode(permit.name(), typed.ok_or_else(|| event("snapshot", &Payload::Json(json), 1))))
+        Self::Complete(encode(permit.name(), typed.unwrap_or_else(|| event("snapshot", &Payload::Json(json), 1))))
     }
 }
 
@@ -137,21 +137,17 @@ impl Answer for EncodedResponse {
     }
 }
 
-/// A response with a typed message, or else with an event.
-fn encode(topic: &Topic, message: Result<subscribe_response::Message, pb::Event>) -> Bytes {
-    let topic = topic.to_string();
-    match message {
-        Ok(message) => pb::SubscribeResponse { topic, message: Some(message) }.encode_to_vec().into(),
-        Err(event) => pb::EventResponse { topic, event: Some(event) }.encode_to_vec().into(),
-    }
+fn encode(topic: &Topic, message: subscribe_response::Message) -> Bytes {
+    pb::SubscribeResponse { topic: topic.to_string(), message: Some(message) }.encode_to_vec().into()
 }
 
-fn event(name: &str, payload: &Payload, n: u64) -> pb::Event {
+/// The message of a topic that has no protobuf type of its own.
+fn event(name: &str, payload: &Payload, n: u64) -> subscribe_response::Message {
     let event = pb::Event { name: name.to_owned(), n, ..pb::Event::default() };
-    match payload {
+    subscribe_response::Message::Event(match payload {
         Payload::Json(json) => pb::Event { json: String::from_utf8_lossy(json).into_owned(), ..event },
         Payload::Binary(bytes) => pb::Event { binary: bytes.clone(), ..event },
-    }
+    })
 }
 
 /// A status has the same form in all topic types.
@@ -174,9 +170,8 @@ impl StatusJson {
     /// The status as a `SubscribeResponse`.
     pub(super) fn encode(&self, topic: &Topic) -> Bytes {
         let halt = self.halt.as_deref().map(Into::into);
-        let status = complete::Status { state: self.state.clone(), since_us: self.since_us, halt };
-        let message = Some(complete::subscribe_response::Message::Status(status));
-        complete::SubscribeResponse { topic: topic.to_string(), message }.encode_to_vec().into()
+        let status = pb::Status { state: self.state.clone(), since_us: self.since_us, halt };
+        encode(topic, subscribe_response::Message::Status(status))
     }
 }
 

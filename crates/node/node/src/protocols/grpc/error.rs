@@ -1,4 +1,5 @@
-//! Errors of the gRPC API, as a status with the details of `google.rpc`. They contain the same facts as the problem JSON of the HTTP API.
+//! Errors of the gRPC API, as a status with the details of `google.rpc`. They contain the same facts as the problem
+//! JSON of the HTTP API.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -67,7 +68,7 @@ impl GrpcError {
         Self::new(Code::Unavailable, "draining", message).retryable()
     }
 
-    /// PERMISSION_DENIED because only the core can do this.
+    /// PERMISSION_DENIED because only the core cluster can do this.
     pub fn not_at_edge(message: &str) -> Self {
         telemetry::refused("not_at_edge", CALL_REFUSED, &message);
         Self::new(Code::PermissionDenied, "not_at_edge", message)
@@ -83,8 +84,8 @@ impl GrpcError {
         Self::new(Code::Internal, "internal", "internal error; see the server log")
     }
 
-    /// UNAUTHENTICATED if the credentials are missing or invalid, PERMISSION_DENIED if they lack a right, UNAVAILABLE if they cannot be checked
-    /// at the moment.
+    /// UNAUTHENTICATED if the credentials are missing or invalid, PERMISSION_DENIED if they lack a permission,
+    /// UNAVAILABLE if they cannot be checked at the moment.
     fn denied(cause: &Denied, message: String) -> Self {
         gate::log_denied(cause);
         Self::of_denied(cause, message)

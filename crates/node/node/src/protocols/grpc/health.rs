@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::stream;
-use tickwire_proto::v1::{DEVICE_SERVICE_NAME, SERVICE_NAME, STATE_SERVICE_NAME};
+use tickwire_proto::v1::SERVICE_NAME;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
 use tonic_health::pb::{
@@ -12,8 +12,8 @@ use tonic_health::pb::{
 
 use super::Answers;
 
-/// The services that have a status. The empty name stands for the whole server.
-const SERVICES: [&str; 4] = ["", SERVICE_NAME, DEVICE_SERVICE_NAME, STATE_SERVICE_NAME];
+/// The core's services that have a status. The empty name stands for the whole server.
+const CORE_SERVICES: [&str; 2] = ["", SERVICE_NAME];
 
 /// How often a watch looks for a change.
 const WATCH_INTERVAL: Duration = Duration::from_millis(500);
@@ -21,6 +21,8 @@ const WATCH_INTERVAL: Duration = Duration::from_millis(500);
 #[derive(Clone)]
 pub(super) struct HealthService {
     pub(super) is_ready: Arc<dyn Fn() -> bool + Send + Sync>,
+    /// The services of extensions that have a status.
+    pub(super) added_services: Arc<[&'static str]>,
     /// Cancelled when the node ends its requests.
     pub(super) ended: CancellationToken,
 }
@@ -30,12 +32,12 @@ impl Health for HealthService {
     type WatchStream = Answers<HealthCheckResponse>;
 
     async fn check(&self, request: Request<HealthCheckRequest>) -> Result<Response<HealthCheckResponse>, Status> {
-        check_service(request.get_ref())?;
+        check_service(self, request.get_ref())?;
         Ok(Response::new(HealthCheckResponse { status: status(self).into() }))
     }
 
     async fn watch(&self, request: Request<HealthCheckRequest>) -> Result<Response<Self::WatchStream>, Status> {
-        check_service(request.get_ref())?;
+        check_service(self, request.get_ref())?;
         let changes = stream::unfold((self.clone(), None), |(health, sent)| async move {
             let status = next_status(&health, sent).await?;
             Some((Ok(HealthCheckResponse { status: status.into() }), (health, Some(status))))
@@ -44,15 +46,21 @@ impl Health for HealthService {
     }
 }
 
-fn check_service(request: &HealthCheckRequest) -> Result<(), Status> {
-    if SERVICES.contains(&request.service.as_str()) { Ok(()) } else { Err(Status::not_found("service not registered")) }
+fn check_service(health: &HealthService, request: &HealthCheckRequest) -> Result<(), Status> {
+    let mut services = CORE_SERVICES.iter().chain(health.added_services.iter());
+    if services.any(|name| *name == request.service) {
+        Ok(())
+    } else {
+        Err(Status::not_found("service not registered"))
+    }
 }
 
 fn status(health: &HealthService) -> ServingStatus {
     if (health.is_ready)() { ServingStatus::Serving } else { ServingStatus::NotServing }
 }
 
-/// Waits for a status that differs from the last one sent. `None` when the node ends its requests, because a watch must not delay the drain.
+/// Waits for a status that differs from the last one sent. `None` when the node ends its requests, because a watch must
+/// not delay the drain.
 async fn next_status(health: &HealthService, sent: Option<ServingStatus>) -> Option<ServingStatus> {
     let ended = &health.ended;
     loop {

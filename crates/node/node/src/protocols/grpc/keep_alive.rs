@@ -1,5 +1,5 @@
-//! Keeps subscriptions open while no symbol changes. Proxies end a call without data after one to five minutes, and clients do not retry the
-//! status that they get then.
+//! Keeps subscriptions open while no symbol changes. Proxies end a call without data after one to five minutes, and
+//! clients do not retry the status that they get then.
 
 use std::time::Duration;
 
@@ -11,7 +11,8 @@ use super::encode::{EncodedResponse, SnapshotJson, StatusJson};
 /// After how much silence a status is repeated. Common proxies wait for at least a minute.
 pub(super) const INTERVAL: Duration = Duration::from_secs(30);
 
-/// The status of one topic, as the client knows it. Repeating it changes nothing for the client, and clients of all versions can read it.
+/// The status of one topic, as the client knows it. Repeating it changes nothing for the client, and needs no message
+/// type of its own.
 pub(super) struct RepeatedStatus {
     topic: Topic,
     status: StatusJson,

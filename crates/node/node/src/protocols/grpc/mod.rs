@@ -1,6 +1,7 @@
 //! The public gRPC API: publish, subscribe to and read quotes, with health and reflection.
 //!
-//! The methods are routed here and not by generated code, because the codec applies the limits of this node before it decodes a message.
+//! The methods are routed here and not by generated code, because the codec applies the limits of this node before it
+//! decodes a message.
 
 pub mod call;
 mod codec;
@@ -29,6 +30,7 @@ use tonic::{Request, Status, Streaming, server::Grpc, service::Routes};
 use tonic_health::pb::health_server::HealthServer;
 use tower::service_fn;
 
+pub use self::codec::Plain;
 #[cfg(feature = "testing")]
 pub use self::codec::count_quotes;
 use self::{
@@ -48,10 +50,15 @@ pub type Incoming<D> = Streaming<Decoded<D>>;
 /// The messages to a client.
 pub type Answers<E> = Pin<Box<dyn Stream<Item = Result<E, Status>> + Send>>;
 
-/// The routes of the gRPC port.
-pub fn router(state: &Arc<Node>, is_ready: impl Fn() -> bool + Send + Sync + 'static) -> Router {
+/// The routes of the gRPC port. The health service also reports on `added_services`.
+pub fn router(
+    state: &Arc<Node>,
+    added_services: &[&'static str],
+    is_ready: impl Fn() -> bool + Send + Sync + 'static,
+) -> Router {
     let ended = state.lifecycle.frontend.cancelled().clone();
-    let health = HealthServer::new(HealthService { is_ready: Arc::new(is_ready), ended });
+    let health =
+        HealthServer::new(HealthService { is_ready: Arc::new(is_ready), added_services: added_services.into(), ended });
     let quotes = state.market.config().batch_max;
     let router = reflection::add_routes(Routes::new(health).prepare().into_axum_router());
     let quotes = ReadRules { limit: quotes, signed: state.market.field_names().signed().clone() };
@@ -62,8 +69,8 @@ pub fn router(state: &Arc<Node>, is_ready: impl Fn() -> bool + Send + Sync + 'st
     method(router, state, (SERVICE_NAME, "GetQuote"), 0, read::get_quote)
 }
 
-/// Adds a method. All methods are served as streams in both directions, because a single message looks the same on the wire. So there is only
-/// one way to read, count, time and refuse calls.
+/// Adds a method. All methods are served as streams in both directions, because a single message looks the same on the
+/// wire. So there is only one way to read, count, time and refuse calls.
 pub fn method<S, E, D, F, A>(
     router: Router,
     state: &Arc<S>,
@@ -100,7 +107,8 @@ where
     router.route(&format!("/{service}/{name}"), post(serve))
 }
 
-/// "If Content-Type does not begin with `application/grpc`, gRPC servers SHOULD respond with HTTP status of 415" (gRPC over HTTP2).
+/// "If Content-Type does not begin with `application/grpc`, gRPC servers SHOULD respond with HTTP status of 415" (gRPC
+/// over HTTP2).
 fn is_grpc(request: &axum::extract::Request) -> bool {
     request.headers().get(header::CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
 }

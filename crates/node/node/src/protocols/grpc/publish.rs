@@ -193,7 +193,7 @@ impl Batches {
 
     fn offer(&mut self, batch: Batch) {
         let quotes = batch.len() as u64;
-        // The header belongs to the call, which can have any number of batches.
+        // The headers can ask for a trace. They belong to the whole call, so only its first batch gets them.
         let headers = std::mem::take(&mut self.headers);
         let report = publish(&self.state.market, self.state.traces.as_deref(), &self.publisher, &headers, batch);
 
@@ -202,8 +202,9 @@ impl Batches {
     }
 }
 
-/// Lets a task take the answers of the owners, even if the client cancels its call or stops reading. The quotes of a
-/// symbol that moves wait for all earlier answers, also those to other publishers.
+/// Waits for the owners' responses in a separate task, which goes on if the client cancels its call or stops reading.
+/// Otherwise one client could stall others, because the quotes of a moving symbol wait for all earlier responses,
+/// whoever the publisher was.
 fn detach(node: &Node, mut report: BoxFuture<'static, IngestReport>) -> PendingReport {
     match (&mut report).now_or_never() {
         Some(report) => Either::Left(ready(Ok(report))),
@@ -235,12 +236,13 @@ impl Source {
     }
 }
 
-/// Waits until the node drains, the credential ends or the deadline of the call passes. `reason` is the code for an expired credential.
+/// Waits until the node drains, the credential ends or the deadline of the call passes. `reason` is the code for an
+/// expired credential.
 async fn ended(
     cancelled: CancellationToken,
     expires_at: Option<Instant>,
     reason: &'static str,
-    rights: Option<RightsWatch>,
+    revocation: Option<RightsWatch>,
     call: Call,
 ) -> GrpcError {
     let expired = async {
@@ -249,7 +251,7 @@ async fn ended(
             None => std::future::pending().await,
         }
     };
-    let revoked = poll_fn(|context| rights.as_ref().map_or(Poll::Pending, |rights| rights.poll_end(context)));
+    let revoked = poll_fn(|context| revocation.as_ref().map_or(Poll::Pending, |watch| watch.poll_end(context)));
     tokio::select! {
         biased;
         () = cancelled.cancelled() => GrpcError::draining(),
@@ -263,8 +265,8 @@ fn expired_error(reason: &'static str) -> GrpcError {
     GrpcError::new(Code::Unauthenticated, reason, "the key or token has expired; get a new one and publish again")
 }
 
-/// Waits while the node is overloaded. During this time the flow control of HTTP/2 slows the publisher down. After the timeout the market
-/// rejects the quotes as busy.
+/// Waits while the node is overloaded. During this time the flow control of HTTP/2 slows the publisher down. After the
+/// timeout the market rejects the quotes as busy.
 async fn wait_for_capacity(state: &Node) -> Result<(), GrpcError> {
     let deadline = tokio::time::Instant::now() + BUSY_TIMEOUT;
     let mut random = fastrand::Rng::new();

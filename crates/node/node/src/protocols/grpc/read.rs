@@ -23,7 +23,7 @@ use tokio::time::Sleep;
 use tonic::{Code, Request, Status};
 
 use super::{
-    Answers, Incoming,
+    Answers, Incoming, Plain,
     call::Call,
     encode::{EncodedResponse, SnapshotJson},
     error::GrpcError,
@@ -32,8 +32,8 @@ use super::{
 };
 use crate::Node;
 
-/// `Subscribe`: a snapshot for each topic, then its updates. The stream ends when the client disconnects, its deadline or token expires, or the
-/// node drains.
+/// `Subscribe`: a snapshot for each topic, then its updates. The stream ends when the client disconnects, its deadline
+/// or token expires, or the node drains.
 pub(super) async fn subscribe(
     state: Arc<Node>,
     request: Request<Incoming<SubscribeRequest>>,
@@ -96,7 +96,8 @@ impl TopicTypes {
 impl Stream for SubscribeStream {
     type Item = Result<EncodedResponse, Status>;
 
-    /// This is called only when the connection can send more. Updates for a slow reader wait in its queue, where they are merged.
+    /// This is called only when the connection can send more. Updates for a slow reader wait in its queue, where they
+    /// are conflated.
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         if self.ended {
             return Poll::Ready(None);
@@ -194,13 +195,13 @@ fn state_of_view(json: &[u8]) -> State {
 /// `GetQuote`: the latest quote of a symbol.
 pub(super) async fn get_quote(
     state: Arc<Node>,
-    request: Request<Incoming<GetQuoteRequest>>,
+    request: Request<Incoming<Plain<GetQuoteRequest>>>,
     call: Call,
 ) -> Result<Answers<GetQuoteResponse>, GrpcError> {
     let settings = state.settings.load();
     let address = Connection::address_in(request.extensions());
     let principal = settings.identify_request(request.metadata().as_ref(), address).await?;
-    let request = call.with_deadline(only(request.into_inner())).await?;
+    let Plain(request) = call.with_deadline(only(request.into_inner())).await?;
     let version = Version::of_option(request.allow_delayed);
     let symbol = version.symbol(&settings, &principal, Symbol::new(&request.symbol)?)?;
     let latest = call.with_deadline(async { Ok(state.market.latest(&symbol).wait().await?) }).await?;

@@ -44,7 +44,7 @@ pub(super) async fn watch(
     node: Arc<Node>,
     request: Request<Incoming<WatchRequest>>,
     call: Call,
-) -> Result<Answers<WatchAnswer>, GrpcError> {
+) -> Result<Answers<EncodedWatchResponse>, GrpcError> {
     let address = Connection::address_in(request.extensions());
     let client = Arc::new(node.settings.load().identify_request(request.metadata().as_ref(), address).await?);
     let mut requests = request.into_inner();
@@ -62,7 +62,7 @@ pub(super) async fn watch(
     let pace =
         Pace::new(node.workers.pool().backlogs(), Recipient::of_stream("grpc", address, client.user().cloned()), true);
     let mut window = PingWindow::default();
-    let greeting = WatchAnswer { ping: window.ping(), ..WatchAnswer::clock(Advance::default()) };
+    let greeting = EncodedWatchResponse { ping: window.ping(), ..EncodedWatchResponse::clock(Advance::default()) };
     let stream = WatchStream {
         requests: Some(requests),
         client,
@@ -79,19 +79,19 @@ pub(super) async fn watch(
 
 /// A `WatchResponse` whose rows are encoded already.
 #[derive(Debug, Default)]
-pub(super) struct WatchAnswer {
+pub(super) struct EncodedWatchResponse {
     rows: Bytes,
     clock: Option<Advance>,
     ping: u64,
 }
 
-impl WatchAnswer {
+impl EncodedWatchResponse {
     fn clock(advance: Advance) -> Self {
         Self { clock: Some(advance), ..Self::default() }
     }
 }
 
-impl Answer for WatchAnswer {
+impl Answer for EncodedWatchResponse {
     fn write(self, into: &mut EncodeBuf<'_>) {
         let clock_ms = self.clock.map(|advance| advance.ms);
         into.put_slice(&self.rows);
@@ -100,21 +100,22 @@ impl Answer for WatchAnswer {
 }
 
 struct WatchStream {
-    /// `None` once the client has closed its side. Only its connection limits the list from then on.
+    /// `None` once the client has closed its side. It can then answer no pings, so only the connection's flow control
+    /// slows the list down.
     requests: Option<Incoming<WatchRequest>>,
     client: Arc<Principal>,
     list: Watchlist,
     usage: WatchlistUsage,
     pace: Pace,
     window: PingWindow,
-    /// It has no topics, and only says when the call must end.
+    /// A subscription without topics, which only reports when the call must end.
     lifetime: StreamSubscription,
     deadline: Option<Pin<Box<Sleep>>>,
     has_ended: bool,
 }
 
 impl Stream for WatchStream {
-    type Item = Result<WatchAnswer, Status>;
+    type Item = Result<EncodedWatchResponse, Status>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         if self.has_ended {
@@ -127,7 +128,7 @@ impl Stream for WatchStream {
 }
 
 impl WatchStream {
-    fn poll_answer(&mut self, context: &mut Context<'_>) -> Poll<Result<WatchAnswer, GrpcError>> {
+    fn poll_answer(&mut self, context: &mut Context<'_>) -> Poll<Result<EncodedWatchResponse, GrpcError>> {
         if self.deadline.as_mut().is_some_and(|deadline| deadline.as_mut().poll(context).is_ready()) {
             return Poll::Ready(Err(GrpcError::deadline()));
         }
@@ -143,9 +144,9 @@ impl WatchStream {
 
         let mut answer = loop {
             match ready!(self.pace.poll(&mut self.list, &self.client, context)) {
-                ListEvent::Rows(rows) => break WatchAnswer { rows, ..WatchAnswer::default() },
-                ListEvent::Clock(advance) => break WatchAnswer::clock(advance),
-                // The clock tells the client more.
+                ListEvent::Rows(rows) => break EncodedWatchResponse { rows, ..EncodedWatchResponse::default() },
+                ListEvent::Clock(advance) => break EncodedWatchResponse::clock(advance),
+                // gRPC clients judge the delay by the clock, so they need no status.
                 ListEvent::Status(_) => {}
             }
         };

@@ -13,7 +13,7 @@ use serde::Deserialize;
 use tickwire_access::settings::ActiveSettings;
 use tickwire_market::{
     Moment, Symbol,
-    bars::{AnyBar, Bar, BarPrice, BarsConfig, BarsQuery, CompactBars, Interval},
+    bars::{AnyBar, Bar, BarPrice, BarsQuery, CompactBars, Interval},
     calendar::MarketHours,
 };
 use tickwire_runtime::{cluster::wire::ReadLoad, telemetry};
@@ -38,13 +38,14 @@ use crate::{
 const LIMIT: usize = 100;
 const LIMIT_MAX: usize = 10_000;
 
-/// The maximum number of bars of a table: the minutes of a share in a year, which are 8 MB.
+/// The maximum number of bars of a table: the minutes of a stock in a year, which are 8 MB.
 const ROWS_MAX: usize = 100_000;
 
 /// The maximum number of bars of a binary response: two years of minutes, which are 50 MB.
 const RECORDS_MAX: usize = 1_100_000;
 
-/// How many responses with more than [`LIMIT_MAX`] bars are made and sent at the same time. Each of them needs up to 150 MB.
+/// How many responses with more than [`LIMIT_MAX`] bars are made and sent at the same time. Each of them needs up to
+/// 150 MB.
 static LARGE_RESPONSES: Semaphore = Semaphore::const_new(2);
 
 #[derive(Debug, Deserialize)]
@@ -89,7 +90,7 @@ pub(super) async fn read(
         telemetry::refused("busy", "a request for bars is refused", &detail);
         HttpProblem::busy(detail)
     })?;
-    // A further bar shows that the range has more.
+    // Reading one bar beyond the limit shows whether the range has more.
     let mut history = read_history(&state, &symbol, BarsQuery { limit: query.limit + 1, ..query }, price).await?;
     history.missing.extend(std::mem::take(&mut history.lost));
     if history.bars.is_empty() && history.day.is_none() && history.missing.is_empty() {
@@ -106,7 +107,7 @@ pub(super) async fn read(
         let detail = format!("{symbol} has no bars yet; they begin with its first {first} while its market is open.");
         return Err(HttpProblem::not_found("unknown_symbol", detail));
     }
-    // The stored bars of a symbol without room in memory end early.
+    // If the owner has no memory for this symbol's bars, the newest ones are absent, so it is named in `missing`.
     if history.day.is_none() && !history.bars.is_empty() && check_room(&state, &symbol, history.price).await.is_err() {
         let owner = state.market.owner_elsewhere(&symbol);
         history.missing.insert(owner.as_ref().unwrap_or(state.peers.local()).name.to_string());
@@ -130,7 +131,8 @@ fn page(
         adjust(settings, &symbol, interval, &mut history);
     }
     if params.fill {
-        // The intervals between this page and the previous one are filled too, so a bar stands for that page.
+        // The intervals between this page and the previous, newer one must be filled too. A placeholder bar marks where
+        // that page begins, and is cut off below.
         let before = params.before.filter(|before| query.to == Some(*before) && before % interval.micros() == 0);
         let before = before.filter(|before| *before <= Moment::now().plausible_until());
         let last = history.bars.iter_any().next_back();
@@ -147,13 +149,14 @@ fn page(
     BarsPage { delay: settings.delay_of(&symbol), symbol, interval, history, has_more: count > limit }
 }
 
-/// A site without instruments cannot know whether the core has splits.
+/// Refuses to adjust bars at an edge node without instruments, which cannot know whether the core cluster has stock
+/// splits.
 pub(super) fn needs_splits(state: &Node) -> Result<(), HttpProblem> {
     let has_file = !state.settings.load().instruments.is_empty();
     if has_file { Ok(()) } else { super::needs_core(state, "adjust bars without market.instruments") }
 }
 
-/// Adjusts bars for the splits whose trading day has begun.
+/// Adjusts bars for the stock splits whose trading day has begun.
 pub(super) fn adjust(settings: &ActiveSettings, symbol: &Symbol, interval: Interval, history: &mut BarHistory) {
     let splits = settings.instruments.splits(symbol);
     let hours = settings.config.bars.hours(symbol);
@@ -194,8 +197,8 @@ pub(super) async fn check_room(state: &Node, symbol: &Symbol, price: BarPrice) -
     Err(HttpProblem::not_found("bars_full", detail))
 }
 
-/// Whether the owner of a symbol without bars has no room for them. For another node, this follows from an open market
-/// and its load.
+/// Whether the owner of a symbol without bars has no room for them. Another node counts as full if the market is open
+/// and the node reports that it has no room.
 async fn is_owner_full(state: &Node, symbol: &Symbol, price: BarPrice) -> bool {
     const DEADLINE: Duration = Duration::from_secs(2);
     let Some(owner) = state.market.owner_elsewhere(symbol) else {
@@ -217,7 +220,7 @@ fn query(params: &BarsParams, format: BarsFormat, hours: Option<&MarketHours>) -
         params.interval.as_deref().unwrap_or("1m").parse().map_err(|error| invalid(format!("{error}.")))?;
     let limit = match format {
         BarsFormat::Json => limit(params.limit, LIMIT, LIMIT_MAX),
-        // A saved file does not show that there is more, so its default is high.
+        // A saved CSV file cannot show that more bars exist, so its default limit is high.
         BarsFormat::Csv => limit(params.limit, LIMIT_MAX, ROWS_MAX),
         BarsFormat::Records => limit(params.limit, LIMIT, RECORDS_MAX),
     }?;

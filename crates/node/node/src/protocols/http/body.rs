@@ -20,8 +20,8 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 /// The maximum length of a parser error in a response, because the error repeats a part of the body.
 const ERROR_CHARS_MAX: usize = 200;
 
-/// Reads a whole body and unpacks it. The limit applies before and after unpacking. If the announced length exceeds it, the body is refused before
-/// it is sent.
+/// Reads a whole body and decompresses it. The limit applies before and after decompression. If the announced length
+/// exceeds it, the body is refused before it is sent.
 pub async fn read(headers: &HeaderMap, body: Body, limit: usize) -> Result<Bytes, HttpProblem> {
     Encoding::of(headers).map_err(|seen| unsupported_encoding(&seen))?;
     if body.size_hint().lower() > limit as u64 {
@@ -44,14 +44,14 @@ pub async fn read(headers: &HeaderMap, body: Body, limit: usize) -> Result<Bytes
             ));
         }
     };
-    unpack(headers, body, limit)
+    decompress(headers, body, limit)
 }
 
-pub(super) fn unpack(headers: &HeaderMap, body: Bytes, limit: usize) -> Result<Bytes, HttpProblem> {
+pub(super) fn decompress(headers: &HeaderMap, body: Bytes, limit: usize) -> Result<Bytes, HttpProblem> {
     let encoding = Encoding::of(headers).map_err(|seen| unsupported_encoding(&seen))?;
-    encoding.unpack(body, limit).map_err(|error| match error {
-        UnpackError::TooLarge => HttpProblem::body_too_large(limit),
-        UnpackError::Malformed(_) => {
+    encoding.decompress(body, limit).map_err(|error| match error {
+        DecompressError::TooLarge => HttpProblem::body_too_large(limit),
+        DecompressError::Malformed(_) => {
             telemetry::refused("invalid_gzip", "request refused", &error);
             HttpProblem::bad_request("invalid_gzip", format!("Content-Encoding is gzip, but {error}."))
         }
@@ -68,16 +68,16 @@ async fn collect(mut body: Limited<Body>) -> Result<Bytes, axum::BoxError> {
     Ok(whole.copy_to_bytes(whole.remaining()))
 }
 
-/// How a body is packed.
+/// How a body is compressed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Encoding {
     Plain,
     Gzip,
 }
 
-/// A body cannot be unpacked.
+/// A body cannot be decompressed.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum UnpackError {
+pub(super) enum DecompressError {
     #[error("the decompressed body is larger than the limit")]
     TooLarge,
     #[error("the body cannot be decompressed: {0}")]
@@ -102,15 +102,16 @@ impl Encoding {
         }
     }
 
-    /// Unpacks a body of up to `limit` bytes. A packed body can be a thousand times smaller than its content.
-    pub(super) fn unpack(self, body: Bytes, limit: usize) -> Result<Bytes, UnpackError> {
+    /// Decompresses a body to at most `limit` bytes. A compressed body can be a thousand times smaller than its
+    /// content.
+    pub(super) fn decompress(self, body: Bytes, limit: usize) -> Result<Bytes, DecompressError> {
         if self == Self::Plain {
             return Ok(body);
         }
-        let mut unpacked = Vec::new();
+        let mut decompressed = Vec::new();
         let mut content = MultiGzDecoder::new(&body[..]).take(limit as u64 + 1);
-        content.read_to_end(&mut unpacked).map_err(UnpackError::Malformed)?;
-        if unpacked.len() > limit { Err(UnpackError::TooLarge) } else { Ok(unpacked.into()) }
+        content.read_to_end(&mut decompressed).map_err(DecompressError::Malformed)?;
+        if decompressed.len() > limit { Err(DecompressError::TooLarge) } else { Ok(decompressed.into()) }
     }
 }
 
@@ -129,8 +130,8 @@ fn unsupported_encoding(seen: &str) -> HttpProblem {
     .header(header::ACCEPT_ENCODING, HeaderValue::from_static("gzip, identity"))
 }
 
-/// A text in UTF-8 without a byte order mark. Editors write such a mark, and PowerShell writes UTF-16. Programs in C often send the
-/// zero byte after a string.
+/// A text in UTF-8 without a byte order mark. Editors write such a mark, and PowerShell writes UTF-16. Programs in C
+/// often send the zero byte after a string.
 pub fn utf8(body: &Bytes) -> Bytes {
     match to_utf8(body) {
         Cow::Borrowed(text) => body.slice_ref(without_padding(text)),
@@ -188,7 +189,7 @@ mod tests {
         values.iter().map(|value| (header::CONTENT_ENCODING, HeaderValue::from_static(value))).collect()
     }
 
-    fn packed(content: &[u8]) -> Vec<u8> {
+    fn gzipped(content: &[u8]) -> Vec<u8> {
         let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
         encoder.write_all(content).unwrap();
         encoder.finish().unwrap()
@@ -212,14 +213,14 @@ mod tests {
     }
 
     #[test]
-    fn unpacked_size_is_limited() {
-        let unpack = |body: Vec<u8>, limit| Encoding::Gzip.unpack(body.into(), limit);
-        assert_eq!(unpack(packed(b"abc"), 3).unwrap(), "abc");
-        assert_eq!(unpack([packed(b"ab"), packed(b"c")].concat(), 3).unwrap(), "abc");
-        assert!(matches!(unpack(packed(b"abcd"), 3), Err(UnpackError::TooLarge)));
-        assert!(matches!(unpack(packed(&vec![0; 1_000_000]), 1_000), Err(UnpackError::TooLarge)));
-        for broken in [b"abc".to_vec(), packed(b"abc")[..12].to_vec(), Vec::new()] {
-            assert!(matches!(unpack(broken, 3), Err(UnpackError::Malformed(_))));
+    fn decompressed_size_is_limited() {
+        let decompress = |body: Vec<u8>, limit| Encoding::Gzip.decompress(body.into(), limit);
+        assert_eq!(decompress(gzipped(b"abc"), 3).unwrap(), "abc");
+        assert_eq!(decompress([gzipped(b"ab"), gzipped(b"c")].concat(), 3).unwrap(), "abc");
+        assert!(matches!(decompress(gzipped(b"abcd"), 3), Err(DecompressError::TooLarge)));
+        assert!(matches!(decompress(gzipped(&vec![0; 1_000_000]), 1_000), Err(DecompressError::TooLarge)));
+        for broken in [b"abc".to_vec(), gzipped(b"abc")[..12].to_vec(), Vec::new()] {
+            assert!(matches!(decompress(broken, 3), Err(DecompressError::Malformed(_))));
         }
     }
 

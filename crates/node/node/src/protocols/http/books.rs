@@ -20,7 +20,7 @@ use tickwire_topics::{
 use super::{Client, PathText, not_at_edge, quotes::json_answer, symbol, topics::refusal, trades::not_read};
 use crate::{Node, protocols::problem::HttpProblem};
 
-/// The most levels on a side of a response, which then has about 300 KB.
+/// The most levels on each side of a book in a response, which then has about 300 KB.
 const DEPTH_MAX: usize = 5_000;
 
 #[derive(Debug, Deserialize)]
@@ -47,14 +47,14 @@ pub(super) async fn read(
     let shape = params.map_err(|error| error.body_text()).and_then(|params| params.shape());
     let shape = shape.map_err(|detail| HttpProblem::bad_request("invalid_params", detail))?;
     let view = match settings.is_edge() {
-        true => read_at_site(&state, reader, ViewName { symbol, shape }).await?,
+        true => read_at_edge(&state, reader, ViewName { symbol, shape }).await?,
         false => state.market.read_book(symbol.clone(), shape).await.map_err(|error| not_read(&symbol, error))?,
     };
     Ok(json_answer(view))
 }
 
-/// A site gets only topics from the core.
-async fn read_at_site(state: &Node, reader: Actor<'_>, name: ViewName) -> Result<Bytes, HttpProblem> {
+/// An edge node cannot ask the owner for any view, so it reads the book's topic from the core cluster.
+async fn read_at_edge(state: &Node, reader: Actor<'_>, name: ViewName) -> Result<Bytes, HttpProblem> {
     if !DEPTHS.contains(&name.shape.depth) {
         return Err(not_at_edge(format!(
             "An edge node has only the depths {DEPTHS:?}; ask the core cluster for others."

@@ -55,7 +55,7 @@ pub(super) async fn publish(
         HttpProblem::not_found("no_such_path", "The path for broadcasts is /v1/topics/TOPIC/broadcast.")
     })?;
     let settings = state.settings.load();
-    // No channel has such a topic, so the slash is the end of an empty segment.
+    // If no channel rule matches the topic as it is, a leading slash comes from an empty segment of the path.
     let topic = if settings.channel_of(topic).is_none() { topic.trim_start_matches('/') } else { topic };
     let room = room_of(&settings, topic)?;
     settings.authorize(Actor::Client(&writer.principal), Action::Publish, topic)?;

@@ -1,7 +1,8 @@
-//! What browsers need before web pages of other origins can read the API, and before an `EventSource` survives a temporary refusal.
+//! What browsers need before web pages of other origins can read the API, and before an `EventSource` survives a
+//! temporary refusal.
 //!
-//! The origins that may open a socket may also read everything below `/v1` and `/udf` (CORS, in the Fetch standard). They get neither the right to write nor
-//! the right to use cookies and passwords that the browser has stored.
+//! The origins that may open a socket may also read everything below `/v1` and `/udf` (CORS, in the Fetch standard).
+//! They may neither write nor use cookies and passwords that the browser has stored.
 
 use axum::{
     extract::Request,
@@ -28,7 +29,7 @@ const EXPOSED: HeaderValue = HeaderValue::from_static(
 /// For how many seconds a browser may repeat a request without asking again.
 const MAX_AGE: HeaderValue = HeaderValue::from_static("3600");
 
-/// A request that a web page may send: a read below `/v1` or `/udf`, or the question of a browser before it.
+/// A request that a web page may send: a read below `/v1` or `/udf`, or the browser's preflight request for one.
 #[derive(Debug)]
 pub(super) struct PageRead {
     /// The value of `Access-Control-Allow-Origin`.
@@ -71,7 +72,8 @@ impl PageRead {
     }
 }
 
-/// The value of `Access-Control-Allow-Origin`. `None` if the request does not come from a web page, or no `[[socket]]` accepts its origin.
+/// The value of `Access-Control-Allow-Origin`. `None` if the request does not come from a web page, or no `[[socket]]`
+/// accepts its origin.
 fn shared_with(settings: &ActiveSettings, headers: &HeaderMap, uri: &Uri) -> Option<HeaderValue> {
     let mut origins = headers.get_all(header::ORIGIN).iter();
     let origin = origins.next().filter(|_| origins.next().is_none())?;

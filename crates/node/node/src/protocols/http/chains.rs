@@ -30,13 +30,13 @@ pub(super) struct ChainParams {
 #[derive(Serialize)]
 struct Chain<'a> {
     contracts: Vec<Entry<'a>>,
-    /// Of the whole underlying, whichever one was asked for.
+    /// All expiries of the underlying, even if the request names one.
     expiries: BTreeSet<Expiry>,
 }
 
 #[derive(Serialize)]
 struct Entry<'a> {
-    /// That of the delayed copy if the client may read only that, as in a search.
+    /// The name of the delayed copy if the client may read only that, as in a search.
     symbol: &'a str,
     instrument: &'a Instrument,
     #[serde(skip_serializing_if = "Option::is_none")]

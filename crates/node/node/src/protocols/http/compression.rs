@@ -1,7 +1,7 @@
 //! Compresses responses with gzip.
 //!
-//! A body is compressed in independent slices, as the client reads it. So a slow client holds no compressor, which takes a third of a megabyte,
-//! and no data waits for the next part of a stream.
+//! A body is compressed in independent slices, as the client reads it. So a slow client holds no compressor, which
+//! takes a third of a megabyte, and no data waits for the next part of a stream.
 
 use std::{cell::RefCell, io};
 
@@ -48,7 +48,8 @@ pub(crate) enum ContentCoding {
 struct Exempt;
 
 impl ContentCoding {
-    /// `None` unless the request is a read. Writes have short responses, and publishers must not pay for the negotiation.
+    /// `None` unless the request is a read. Writes have short responses, and publishers must not pay for the
+    /// negotiation.
     #[inline]
     pub(crate) fn negotiate(request: &Request) -> Option<Self> {
         let headers = request.headers();
@@ -78,7 +79,8 @@ impl ContentCoding {
     }
 }
 
-/// Keeps a response uncompressed. If it holds a secret beside text that an attacker chooses, its compressed size would reveal the secret (BREACH).
+/// Keeps a response uncompressed. If it holds a secret beside text that an attacker chooses, its compressed size would
+/// reveal the secret (BREACH).
 pub(crate) fn exempt(mut response: Response) -> Response {
     if is_compressible(&response) {
         response.extensions_mut().insert(Exempt);
@@ -105,15 +107,16 @@ fn weight(parameter: &str) -> Option<f32> {
     parameter.trim().strip_prefix(['q', 'Q'])?.strip_prefix('=')?.parse().ok()
 }
 
-/// Whether a page of another site has sent the request with credentials that the browser adds by itself. Such a page cannot read the response,
-/// but could guess private messages from its compressed size.
+/// Whether a page of another site has sent the request with credentials that the browser adds by itself. Such a page
+/// cannot read the response, but could guess private messages from its compressed size.
 fn may_be_forged(headers: &HeaderMap) -> bool {
     let has_password = headers.get(header::AUTHORIZATION).is_some_and(|value| value.as_bytes().starts_with(b"Basic "));
     (has_password || headers.contains_key(header::COOKIE))
         && headers.get("sec-fetch-site").is_some_and(|site| site == "cross-site")
 }
 
-/// Whether the response depends on `Accept-Encoding`. With an ETag, its size does not matter, because a 304 must have the same headers.
+/// Whether the response depends on `Accept-Encoding`. With an ETag, its size does not matter, because a 304 must have
+/// the same headers.
 fn is_compressible(response: &Response) -> bool {
     let headers = response.headers();
     matches!(response.status(), StatusCode::OK | StatusCode::NOT_MODIFIED)

@@ -35,8 +35,8 @@ struct DisconnectParams {
     id: Option<String>,
 }
 
-/// `POST /v1/disconnect`: closes all connections of a user, or the sockets with an id. The user's token stays valid, so the user can connect again
-/// until the token expires or the secret changes.
+/// `POST /v1/disconnect`: closes all connections of a user, or the sockets with an id. The user's token stays valid, so
+/// the user can connect again until the token expires or the secret changes.
 pub(super) async fn disconnect(
     State(state): State<Arc<Node>>,
     writer: Writer,
@@ -66,7 +66,8 @@ fn result<A>(answer: &NodeAnswer<A>) -> &'static str {
     answer.answer.as_ref().map_or_else(|error| error.code(), |_| "ok")
 }
 
-/// `POST /v1/cache/{symbol}/refresh`: has each node read a symbol again from its owner. Returns the position of each node before and after.
+/// `POST /v1/cache/{symbol}/refresh`: has each node read a symbol again from its owner. Returns the position of each
+/// node before and after.
 pub(super) async fn refresh(
     State(state): State<Arc<Node>>,
     writer: Writer,

@@ -1,4 +1,5 @@
-//! `/demo/…`: controls of the demo endpoint for conformance suites. They need no key. Without `demo.enabled` they answer 404.
+//! `/demo/…`: controls of the demo endpoint for conformance suites. They need no key. Without `demo.enabled` they
+//! answer 404.
 
 use std::{sync::Arc, time::Instant};
 
@@ -35,8 +36,8 @@ pub(super) async fn publish(State(state): State<Arc<Node>>, request: Request) ->
     broadcast(&state, &params, Payload::Json(payload))
 }
 
-/// `POST /demo/publish_binary?topic=T&event=E`: sends the bytes of the body to all clients on the topic whose wire format supports binary
-/// messages.
+/// `POST /demo/publish_binary?topic=T&event=E`: sends the bytes of the body to all clients on the topic whose wire
+/// format supports binary messages.
 pub(super) async fn publish_binary(State(state): State<Arc<Node>>, request: Request) -> Result<Response, HttpProblem> {
     let Control { params, body } = control(&state, request).await?;
     for name in ["topic", "event"] {

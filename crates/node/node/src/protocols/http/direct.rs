@@ -14,7 +14,7 @@ use super::{body, count_response, quotes};
 use crate::{
     Node,
     protocols::{
-        listener::{DirectAnswer, DirectRoute},
+        listener::{DirectResponse, DirectRoute},
         problem::HttpProblem,
     },
 };
@@ -29,12 +29,12 @@ impl DirectRoute for Node {
     }
 
     /// Requests of web pages have an `Origin`, and do not come here.
-    fn serve<'a>(&'a self, headers: &'a HeaderMap, client: IpAddr, body: Bytes) -> BoxFuture<'a, DirectAnswer> {
+    fn serve<'a>(&'a self, headers: &'a HeaderMap, client: IpAddr, body: Bytes) -> BoxFuture<'a, DirectResponse> {
         let began = Instant::now();
         let answer = AssertUnwindSafe(async move {
             point(Unit::Request, || self.path());
             let principal = self.settings.load().identify_request(headers, Some(client)).await?;
-            let body = async { body::unpack(headers, body, self.body_bytes_max()) };
+            let body = async { body::decompress(headers, body, self.body_bytes_max()) };
             quotes::ingest(self, &principal, headers, None, body).await
         });
         Box::pin(answer.catch_unwind().map(move |answer| {

@@ -106,7 +106,8 @@ impl Node {
         info.user = principal.user().map(|user| user.to_string());
         info.id = info.user.as_ref().map(|user| socket_id(user));
         info.expires_at = gate::expiry(&principal);
-        // Long-polling sessions have no maximum age: their polls may use any node already, and older clients would not join their topics again.
+        // Long-polling sessions have no maximum age: their polls may use any node already, and some Phoenix clients
+        // would not join their topics again.
         info.retires_at = if is_session { None } else { self.limiter.retires_at() };
         let permit = if is_session {
             self.limiter.admit_session(&connection, info.user.as_deref())

@@ -29,7 +29,7 @@ use super::{
 };
 use crate::{Node, protocols::problem::HttpProblem};
 
-/// The most bars of a request.
+/// The most bars in one request.
 const BARS_MAX: usize = 100_000;
 
 /// A misspelt parameter would import other bars than the user means.
@@ -219,7 +219,8 @@ fn read_table(
             return Err(invalid("A body without bars needs price=trade or price=mid.".to_owned()));
         }
         None if rows.iter().any(|row| row.volume.is_some_and(|volume| !volume.is_zero())) => BarPrice::Trade,
-        // A stock's day without trades, or with an unknown volume, belongs to its other days.
+        // A table whose volumes are all zero or unknown joins the series that was imported before, so that a stock's
+        // day without trades stays with its other days.
         None => imported.filter(|_| has_volume).unwrap_or(BarPrice::Mid),
     };
     if params.replace && !skipped.is_empty() {
@@ -276,7 +277,7 @@ fn kept(params: &ImportParams) -> Result<Vec<Range<i64>>, HttpProblem> {
     )
 }
 
-/// A count of 0 would say that the prices are those of the bar before.
+/// The count is at least 1, because 0 means that a bar only repeats the previous close.
 fn bar(row: &TableBar, price: BarPrice) -> AnyBar {
     let TableBar { start, open, high, low, close, volume, turnover, trades, .. } = *row;
     let bar = Bar { start, open, high, low, close, count: trades.unwrap_or(1).max(1), revision: 0, gap: false };

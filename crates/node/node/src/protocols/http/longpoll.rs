@@ -1,7 +1,7 @@
 //! Long polling, for clients that cannot keep a WebSocket open.
 //!
-//! Responses have the HTTP status 200 and the real status in the body. `docs/protocol.md` lists the exceptions. A new session is answered
-//! with 410, which tells the client to use the token in the response.
+//! Responses have the HTTP status 200 and the real status in the body. `docs/protocol.md` lists the exceptions. A new
+//! session is answered with 410, which tells the client to use the token in the response.
 
 mod body;
 mod remote;
@@ -31,7 +31,7 @@ pub use self::{remote::RemotePolls, token::SessionTokens};
 use self::{remote::SessionUnreachable, token::SessionAddress};
 use super::{
     SocketGateway,
-    body::{Encoding, UnpackError, utf8},
+    body::{DecompressError, Encoding, utf8},
     gateway,
     gateway::ConnectRequest,
     host,
@@ -146,7 +146,7 @@ async fn poll(gateway: &SocketGateway, mount: &Mount, session: Session, params: 
     let answer = tokio::select! {
         biased;
         answer = polled => answer,
-        // The node ends.
+        // The node is stopping.
         () = gateway.node.lifecycle.backend.cancelled().cancelled() => Ok(PollAnswer::Nothing),
     };
     match answer {
@@ -174,12 +174,12 @@ async fn publish(gateway: &SocketGateway, mount: &Mount, session: Option<Session
         }
     };
     let Some(Session { id, remote_node, .. }) = session else { return json(&Status { status: 410 }) };
-    let body = match unpacked(&parts.headers, body, gateway.node.settings.load().config.limits.body_bytes) {
+    let body = match decompressed(&parts.headers, body, gateway.node.settings.load().config.limits.body_bytes) {
         Ok(body) => utf8(&body),
         Err(error) => {
             let code = match error {
-                UnpackError::TooLarge => "body_too_large",
-                UnpackError::Malformed(_) => "invalid_gzip",
+                DecompressError::TooLarge => "body_too_large",
+                DecompressError::Malformed(_) => "invalid_gzip",
             };
             gateway::log_refused(code, &error);
             return fail(StatusCode::BAD_REQUEST, 400, code);
@@ -213,12 +213,13 @@ async fn publish(gateway: &SocketGateway, mount: &Mount, session: Option<Session
     }
 }
 
-/// Unpacks a body. Phoenix ignores `Content-Encoding`, so an unknown one does not refuse the body.
-fn unpacked(headers: &HeaderMap, body: Bytes, configured_max: usize) -> Result<Bytes, UnpackError> {
-    Encoding::of(headers).unwrap_or(Encoding::Plain).unpack(body, configured_max.min(body::LEN_MAX))
+/// Decompresses a body. Phoenix ignores `Content-Encoding`, so an unknown one does not refuse the body.
+fn decompressed(headers: &HeaderMap, body: Bytes, configured_max: usize) -> Result<Bytes, DecompressError> {
+    Encoding::of(headers).unwrap_or(Encoding::Plain).decompress(body, configured_max.min(body::LEN_MAX))
 }
 
-/// The response if the session limit has ended the session. The body has the code too, because pages of other origins cannot read the header.
+/// The response if the session limit has ended the session. The body has the code too, because pages of other origins
+/// cannot read the header.
 fn limited() -> Response {
     super::ws::with_reason(json(&serde_json::json!({"status": 403, "reason": SESSION_LIMIT})), SESSION_LIMIT)
 }
@@ -255,7 +256,8 @@ fn check_origin(request: &Request, mount: &Mount) -> Result<(), Refusal> {
     let mut origins = request.headers().get_all(header::ORIGIN).iter();
     let origin = origins.next().map(HeaderValue::as_bytes);
     if origins.next().is_some() {
-        // Without this check a repeated header would count as missing, and the client would pass as one that is not a browser.
+        // Without this check a repeated header would count as missing, and the client would pass as one that is not a
+        // browser.
         let (seen, expected) = ("more than one".to_owned(), "one Origin header or none".to_owned());
         return Err(OriginMismatch { seen, expected }.into());
     }
@@ -330,7 +332,7 @@ fn finish(status: StatusCode, body: Body) -> Response {
     let mut response = Response::new(body);
     *response.status_mut() = status;
     let fields = response.headers_mut();
-    // The check of the origin has already decided which pages get an answer.
+    // The check of the origin has already decided which pages get a response.
     fields.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, HeaderValue::from_static("*"));
     fields.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
     response

@@ -92,20 +92,20 @@ pub fn router(sockets: Arc<SocketGateway>, AddedRoutes { routers, before, after 
     let routes = routers.into_iter().fold(routes(), Router::merge).method_not_allowed_fallback(problem::wrong_method);
     let tidied = routes.clone().fallback(problem::not_found).with_state(Arc::clone(&node));
     let _disconnects = DisconnectGuard::new(&node.settings, &node.workers, &node.pubsub, node.peers.local());
-    let entrance = Arc::new(Entrance { sockets, before, after, tidied, _disconnects });
-    let layer = from_fn_with_state(Arc::clone(&entrance), serve);
-    routes.fallback(|request: Request| serve_unrouted(entrance, request)).layer(layer).with_state(node)
+    let dispatcher = Arc::new(Dispatcher { sockets, before, after, tidied, _disconnects });
+    let layer = from_fn_with_state(Arc::clone(&dispatcher), serve);
+    routes.fallback(|request: Request| serve_unrouted(dispatcher, request)).layer(layer).with_state(node)
 }
 
 /// What all requests pass on the way to their route.
 #[derive(Debug)]
-struct Entrance {
+struct Dispatcher {
     sockets: Arc<SocketGateway>,
     before: Vec<Arc<dyn Endpoint>>,
     after: Vec<Arc<dyn Endpoint>>,
-    /// The same routes, for requests whose path has one only without its empty segments.
+    /// The same routes, for requests whose path matches one only after its empty segments are removed.
     tidied: Router,
-    /// Serves the demo endpoints of other nodes as long as this port has its routes.
+    /// Closes sockets when the demo endpoint of another node asks for it, for as long as this router exists.
     _disconnects: Option<DisconnectGuard>,
 }
 
@@ -145,11 +145,12 @@ fn routes() -> Router<Arc<Node>> {
 }
 
 /// Handles all paths without a route. The mounts of sockets are not routes, because a reload can change them.
-async fn serve_unrouted(entrance: Arc<Entrance>, request: Request) -> Response {
-    let Entrance { sockets, after, tidied, .. } = &*entrance;
+async fn serve_unrouted(dispatcher: Arc<Dispatcher>, request: Request) -> Response {
+    let Dispatcher { sockets, after, tidied, .. } = &*dispatcher;
     match sockets.node.settings.load().transport(request.uri().path()) {
         Some((mount, Transport::WebSocket)) => ws::upgrade(Arc::clone(sockets), mount, request).await,
-        // Each response has the token of the session beside the messages of other clients.
+        // These responses stay uncompressed, because each has the session's secret token beside messages that other
+        // clients choose.
         Some((mount, Transport::LongPoll)) => compression::exempt(longpoll::answer(sockets, &mount, request).await),
         None => offer(after, &sockets.node, request, |request| path::serve_unrouted(tidied.clone(), request)).await,
     }
@@ -164,7 +165,7 @@ async fn offer<F: Future<Output = Response>>(
 ) -> Response {
     for endpoint in endpoints {
         request = match Arc::clone(endpoint).serve(node, request).await {
-            // Only custom code knows whether its responses hold secrets.
+            // These responses stay uncompressed, because only custom code knows whether they hold secrets.
             ControlFlow::Break(response) => return compression::exempt(response),
             ControlFlow::Continue(request) => request,
         };
@@ -173,8 +174,8 @@ async fn offer<F: Future<Output = Response>>(
 }
 
 /// Passes a request to its route, counts and times it, adapts the response to browsers, and compresses it.
-async fn serve(State(entrance): State<Arc<Entrance>>, request: Request, next: Next) -> Response {
-    let Entrance { sockets, before, tidied, .. } = &*entrance;
+async fn serve(State(dispatcher): State<Arc<Dispatcher>>, request: Request, next: Next) -> Response {
+    let Dispatcher { sockets, before, tidied, .. } = &*dispatcher;
     let state = &sockets.node;
     let request = unread::discard_rest(request, &state.lifecycle.frontend);
     let read = PageRead::of(&state.settings, &request);
@@ -212,8 +213,8 @@ async fn observed(method: &Method, path: &str, answer: impl Future<Output = Resp
     response
 }
 
-/// Counts and times a response. The metrics of the two most frequent ones are looked up once: thousands of clients may reconnect together, and
-/// publishers may send each quote alone.
+/// Counts and times a response. The metrics of the two most frequent ones are looked up once: thousands of clients may
+/// reconnect together, and publishers may send each quote alone.
 fn count_response(method: &Method, status: StatusCode, began: Instant) {
     static UPGRADED: OnceLock<(Histogram, Counter)> = OnceLock::new();
     static ACCEPTED: OnceLock<(Histogram, Counter)> = OnceLock::new();
@@ -268,8 +269,8 @@ impl FromRequestParts<Arc<Node>> for Client {
     }
 }
 
-/// The client of a request that changes something. Requests from web pages of other hosts are refused, because a browser adds the credentials of
-/// its user to the requests of any page.
+/// The client of a request that changes something. Requests from web pages of other hosts are refused, because a
+/// browser adds the credentials of its user to the requests of any page.
 #[derive(Debug)]
 pub struct Writer {
     pub principal: Principal,
@@ -286,7 +287,7 @@ impl FromRequestParts<Arc<Node>> for Writer {
             telemetry::refused("origin_not_allowed", "request refused", &detail);
             HttpProblem::forbidden("origin_not_allowed", detail)
         })?;
-        // Each write needs a scope, which the connect hook cannot give.
+        // The connect hook is skipped, because each write needs a scope, which the hook cannot grant.
         let address = Connection::address_in(&parts.extensions);
         Ok(Self { principal: state.settings.load().identify_request(&parts.headers, address).await? })
     }
@@ -320,7 +321,7 @@ pub(crate) fn limit(asked: Option<usize>, default: usize, max: usize) -> Result<
     Err(HttpProblem::bad_request("invalid_params", format!("limit is {limit}, expected 1 to {max}.")))
 }
 
-/// The names in a list with commas. Blanks around a name and empty entries are ignored.
+/// The names in a list with commas. Spaces around a name and empty entries are ignored.
 fn listed_names(list: &str) -> impl Iterator<Item = &str> {
     list.split(',').map(str::trim).filter(|name| !name.is_empty())
 }

@@ -19,7 +19,7 @@ use crate::{Node, protocols::problem::HttpProblem};
 /// How many quotes are read from their owners at the same time.
 const READS_AT_ONCE: usize = 64;
 
-/// An answer with `quotes`, to which further members can be added.
+/// A JSON response with `quotes`, to which further members can be added.
 #[derive(Debug)]
 pub(super) struct NamedQuotes<'a> {
     json: Vec<u8>,

@@ -11,7 +11,7 @@ use tickwire_runtime::idempotency::{Claim, KEY_BYTES_MAX, Key};
 
 use crate::{Node, protocols::problem::HttpProblem};
 
-/// The result of a request that may be a repetition.
+/// The result of a request that may be a duplicate.
 pub enum Once<T> {
     /// It was done now.
     First(T),
@@ -19,8 +19,8 @@ pub enum Once<T> {
     Repeated,
 }
 
-/// Does something, once for each `Idempotency-Key`. If it fails, a repetition tries it again. The fingerprint stands for the content of the request, which
-/// takes at most as long as `lasts`.
+/// Does something, once for each `Idempotency-Key`. If it fails, a retry does it again. `fingerprint` identifies the
+/// content of the request, and `lasts` is the longest that the action can take.
 pub async fn once<T>(
     state: &Node,
     headers: &HeaderMap,
@@ -55,7 +55,7 @@ pub async fn once<T>(
     }
 }
 
-/// Marks the response to a repetition.
+/// Marks the response to a duplicate request.
 pub fn replayed(mut response: Response) -> Response {
     response.headers_mut().insert("idempotent-replayed", HeaderValue::from_static("true"));
     response

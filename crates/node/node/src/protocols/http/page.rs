@@ -23,7 +23,8 @@ use crate::{
 #[allow_missing = true]
 struct Assets;
 
-/// The page may only load from and connect to its own host, and no other page may embed it. `connect-src 'self'` includes WebSockets.
+/// The page may only load from and connect to its own host, and no other page may embed it. `connect-src 'self'`
+/// includes WebSockets.
 const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; font-src 'self'; \
      connect-src 'self'; manifest-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
@@ -74,10 +75,11 @@ fn page(path: &str, headers: &HeaderMap) -> Response {
 }
 
 /// The names contain a hash of the content, so browsers may cache the files forever.
-fn asset_of(folder: &str, name: &str, headers: &HeaderMap) -> Response {
-    // In a release build only embedded files can be found. A debug build reads the files from the folder, where `..` must not lead out of it.
+fn asset_of(directory: &str, name: &str, headers: &HeaderMap) -> Response {
+    // In a release build only embedded files can be found. A debug build reads the files from the directory, where `..`
+    // must not lead out of it.
     let safe = !name.split('/').any(|part| part.is_empty() || part.starts_with('.')) && !name.contains('\\');
-    match safe.then(|| Assets::get(&format!("{folder}/{name}"))).flatten() {
+    match safe.then(|| Assets::get(&format!("{directory}/{name}"))).flatten() {
         Some(file) => answer(headers, file, content_type(name), "public, max-age=31536000, immutable"),
         None => HttpProblem::not_found("no_such_path", "The web page has no such file; reload it.").into_response(),
     }
@@ -104,7 +106,8 @@ fn answer(headers: &HeaderMap, file: EmbeddedFile, content_type: &'static str, c
     response
 }
 
-/// Whether `If-None-Match` lists this tag. The comparison is weak (RFC 9110, 13.1.2), because proxies that compress a file put `W/` before its tag.
+/// Whether `If-None-Match` lists this tag. The comparison is weak (RFC 9110, 13.1.2), because proxies that compress a
+/// file put `W/` before its tag.
 fn is_cached(headers: &HeaderMap, etag: &HeaderValue) -> bool {
     let lists = headers.get_all(header::IF_NONE_MATCH).into_iter();
     let mut tags = lists.flat_map(|list| list.as_bytes().split(|byte| *byte == b',')).map(<[u8]>::trim_ascii);

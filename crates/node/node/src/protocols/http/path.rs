@@ -1,7 +1,8 @@
-//! Paths with empty segments, such as `/v1/quotes/` and `//v1/stream`. Programs send them when they join an address that ends in a slash with a path.
+//! Paths with empty segments, such as `/v1/quotes/` and `//v1/stream`. Programs send them when they join an address
+//! that ends in a slash with a path.
 //!
-//! The slashes of a symbol or topic belong to its name: `/ES` and `ES` are different symbols. So the name is used as it is first. Only if it does not
-//! exist, the slashes around it are ignored.
+//! The slashes of a symbol or topic belong to its name: `/ES` and `ES` are different symbols. So the name is used as it
+//! is first. Only if it does not exist, the slashes around it are ignored.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +19,8 @@ use tower::ServiceExt as _;
 
 use crate::{Node, protocols::problem};
 
-/// Answers a request whose path has no route. `tidied` has the same routes, and gets the request if its path has empty segments.
+/// Answers a request whose path has no route. `tidied` has the same routes, and gets the request if its path has empty
+/// segments.
 pub(crate) async fn serve_unrouted(tidied: Router, mut request: Request) -> Response {
     let Some(uri) = without_empty_segments(request.uri()) else {
         return problem::not_found(request.uri().clone()).await.into_response();
@@ -61,7 +63,8 @@ fn next_segment(path: &str) -> (&str, &str) {
     path.split_at(path.find('/').unwrap_or(path.len()))
 }
 
-/// Passes a request to its route. If a read finds nothing, it is repeated without the slashes around the name at the end of its path.
+/// Passes a request to its route. If a read finds nothing, it is repeated without the slashes around the name at the
+/// end of its path.
 pub(super) async fn serve(state: &Node, tidied: Router, request: Request, next: Next) -> Response {
     let path = request.uri().path();
     let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
@@ -72,7 +75,8 @@ pub(super) async fn serve(state: &Node, tidied: Router, request: Request, next: 
 }
 
 async fn serve_named(state: &Node, tidied: Router, request: Request, next: Next) -> Response {
-    // Without the other extensions, because the names that the router has found in the first path are among them.
+    // The request's other extensions are left out, because they include the parameters that the router took from the
+    // first path.
     let mut again = Request::new(Body::empty());
     *again.method_mut() = request.method().clone();
     *again.version_mut() = request.version();
@@ -111,7 +115,8 @@ async fn named(state: &Node, uri: &Uri) -> Option<Uri> {
     if shorter == name { None } else { with_path(uri, format!("/{first}/{second}/{shorter}")) }
 }
 
-/// Whether the market has symbols such as `/ES`. Then `//ES` means this symbol even before its first quote, and not `ES`.
+/// Whether the market has symbols such as `/ES`. Then `//ES` means this symbol even before its first quote, and not
+/// `ES`.
 async fn symbols_begin_with_slash(state: &Node) -> bool {
     let mut missing = BTreeSet::new();
     let next = Box::pin(state.quotes.list(Some("/".to_owned()), 1, &mut missing)).await;

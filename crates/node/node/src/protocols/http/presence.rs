@@ -45,7 +45,7 @@ pub(super) async fn read(
     super::needs_core(&state, "list the users on a topic")?;
     let invalid = |error| HttpProblem::bad_request("invalid_topic", format!("{error}."));
     let (mut text, mut topic) = (text.as_str(), Topic::new(&text).map_err(invalid)?);
-    // Nobody is on `room:a/`, so the slash comes from a program that ends all paths with one.
+    // If nobody is on a topic such as `room:a/`, the slash probably comes from a program that ends all paths with one.
     if text.ends_with('/') && state.presence.count(&topic) == Count::default() {
         text = text.trim_end_matches('/');
         topic = Topic::new(text).map_err(invalid)?;

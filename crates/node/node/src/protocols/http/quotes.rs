@@ -92,10 +92,10 @@ pub(super) async fn ingest(
         return Err(members(&report, notes.as_deref())
             .fold(HttpProblem::busy(detail), |busy, (name, value)| busy.with(name, value)));
     }
-    Ok(accepted_answer(&report, notes.as_deref()))
+    Ok(accepted_json(&report, notes.as_deref()))
 }
 
-fn accepted_answer(report: &IngestReport, notes: Option<&BodyNotes>) -> String {
+fn accepted_json(report: &IngestReport, notes: Option<&BodyNotes>) -> String {
     let IngestReport { accepted, duplicates, without_bar, rejected } = report;
     if rejected.is_empty() && *without_bar == 0 && notes.is_none_or(|notes| notes.warnings.is_empty()) {
         return format!(r#"{{"accepted":{accepted},"duplicates":{duplicates},"rejected":[],"rejected_total":0}}"#);
@@ -248,7 +248,8 @@ impl Listing {
     }
 }
 
-/// The position from which a list continues with the first wanted symbol after `start`. `None` if there is no such symbol.
+/// The position from which a list continues with the first wanted symbol after `start`. `None` if there is no such
+/// symbol.
 fn before_next(start: Symbol, symbols: Vec<Symbol>, is_wanted: impl Fn(&Symbol) -> bool) -> Option<Symbol> {
     let next = symbols.iter().filter(|symbol| **symbol > start && is_wanted(symbol)).min()?.clone();
     symbols.into_iter().filter(|symbol| *symbol < next).chain([start]).max()

@@ -1,4 +1,4 @@
-//! Formats and pages of the answers for ranges of bars and of trades.
+//! Formats and pages of the responses for ranges of bars and of trades.
 
 use axum::{
     body::Body,
@@ -7,7 +7,7 @@ use axum::{
 };
 use serde::Deserialize;
 
-/// Has the value of `before` for the next page, in every format.
+/// This header has the value of `before` for the next page, in every format.
 pub(super) const NEXT: &str = "x-tickwire-next";
 
 /// The parameter `format`, for links and spreadsheets, which cannot send `Accept`.
@@ -32,7 +32,7 @@ pub(super) fn prefers(headers: &HeaderMap, media_type: &str) -> bool {
 }
 
 /// A table that browsers save under this name.
-pub(super) fn csv_answer(name: &str, body: impl Into<Body>) -> Response {
+pub(super) fn csv_response(name: &str, body: impl Into<Body>) -> Response {
     let headers = [(header::CONTENT_TYPE, "text/csv; charset=utf-8"), (header::CACHE_CONTROL, "no-store")];
     let mut response = (headers, body.into()).into_response();
     let disposition = format!("attachment; filename=\"{}.csv\"", name.replace(['/', ':'], "_"));
@@ -47,7 +47,7 @@ pub(super) fn set_header(response: &mut Response, name: &'static str, value: Opt
     }
 }
 
-/// The members `more` and `next` of an answer in JSON.
+/// The members `more` and `next` of a response in JSON.
 pub(super) fn page_members(next: Option<&str>) -> String {
     next.map_or_else(|| r#""more":false"#.to_owned(), |next| format!(r#""more":true,"next":"{next}""#))
 }

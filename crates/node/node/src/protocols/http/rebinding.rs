@@ -1,7 +1,7 @@
 //! Protects a trial on a developer's machine from DNS rebinding.
 //!
-//! A web page can point its own name at 127.0.0.1, and the browser then lets it read a node on loopback. Only the header
-//! `Host` shows that. Proxies forward their own names, so only a node with the development key is checked.
+//! A web page can point its own name at 127.0.0.1, and the browser then lets it read a node on loopback. Only the
+//! header `Host` shows that. Proxies forward their own names, so only a node with the development key is checked.
 
 use std::net::IpAddr;
 

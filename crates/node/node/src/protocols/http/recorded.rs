@@ -18,7 +18,8 @@ use tickwire_auth::Principal;
 use super::Client;
 use crate::Node;
 
-/// The route learns who the client is, and only its response says whether the client got anything.
+/// Carries the client's identity from the route back to the middleware, which sees from the response whether the client
+/// got any prices.
 #[derive(Clone, Default)]
 struct ReaderSlot(Arc<OnceLock<Reader>>);
 

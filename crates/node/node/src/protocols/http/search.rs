@@ -1,6 +1,7 @@
 //! `GET /v1/symbols`: finds symbols by a part of the symbol, or of the name of their instrument.
 //!
-//! Every node knows the names of all symbols of its cluster, so a search asks other nodes only for the quotes of its results.
+//! Every node knows the names of all symbols of its cluster, so a search asks other nodes only for the quotes of its
+//! results.
 
 use std::{
     cmp::Reverse,
@@ -26,7 +27,7 @@ use crate::{Node, protocols::problem::HttpProblem};
 const RESULTS: usize = 100;
 const RESULTS_MAX: usize = 500;
 
-/// The most words of a query. Each one is compared with every name.
+/// The most words in a query. Each one is compared with every name.
 const WORDS_MAX: usize = 16;
 
 #[derive(Debug, Deserialize)]
@@ -50,7 +51,7 @@ pub(super) async fn symbols(
     let Query(params) = params.map_err(|error| HttpProblem::bad_request("invalid_params", error.body_text()))?;
     let limit = limit(params.limit, RESULTS, RESULTS_MAX)?;
     let mut search = Search::new(&params.query)?;
-    // Only a search for words hides them. A list of names, or of all symbols, is no search.
+    // Only a search for words hides expired contracts. A list of given names, or of all symbols, includes them.
     search.has_expired = params.expired || params.names.is_some() || params.unquoted_after.is_some();
     if let Some(after) = &params.unquoted_after {
         return Ok(unquoted_page(&state, &client.principal, &search, after, limit).await);
@@ -106,14 +107,16 @@ pub(super) fn unquoted_symbols(state: &Node) -> Vec<Symbol> {
     state.settings.load().instruments.iter().map(|(symbol, _)| symbol.clone()).chain(imported).collect()
 }
 
-/// A search for symbols that contain one of some words, and for instruments whose name contains all of them. Case and accents do not count.
+/// A search for symbols that contain one of some words, and for instruments whose name contains all of them. Case and
+/// accents do not count.
 #[derive(Debug)]
 pub(super) struct Search {
     /// In upper case. Without words, every name matches.
     words: Vec<String>,
     /// The same words, grouped by the commas between them.
     phrases: Vec<Vec<String>>,
-    /// Whether the client spells out the names of delayed copies. Otherwise a copy is found by its original's name, and only in its place.
+    /// Whether the client spells out the names of delayed copies. Otherwise a copy is found by its original's name, and
+    /// only in its place.
     names_copies: bool,
     /// Whether expired contracts are found too.
     has_expired: bool,
@@ -132,7 +135,7 @@ enum Rank {
 }
 
 impl Search {
-    /// Reads words that are separated by blanks or commas.
+    /// Reads words that are separated by spaces or commas.
     pub(super) fn new(query: &str) -> Result<Self, HttpProblem> {
         let mut upper = String::new();
         fold(query, &mut upper);

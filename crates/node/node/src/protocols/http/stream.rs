@@ -46,8 +46,8 @@ const END: &[u8] = b"
 
 ";
 
-/// A comment is sent after this much silence. Proxies close connections that are silent for a minute, and writing shows whether the client is
-/// still there.
+/// A comment is sent after this much silence. Proxies close connections that are silent for a minute, and writing shows
+/// whether the client is still there.
 pub(super) const KEEP_ALIVE: Duration = Duration::from_secs(15);
 
 #[derive(Debug, Deserialize)]
@@ -98,7 +98,7 @@ pub(crate) async fn follow(
             None => events.append(&mut event),
         }
     }
-    // The response to HEAD has no body that could carry them.
+    // Queued messages stay in the queue for HEAD, whose response has no body that could carry them.
     let queued = if method == Method::HEAD { Vec::new() } else { subscription.take_queued().await };
     let origin = SessionOrigin::connection("sse", client.address);
     subscription.measure(state.workers.pool().backlogs(), client.address, params.clock);
@@ -183,7 +183,8 @@ impl HttpBody for EventStream {
     type Data = Bytes;
     type Error = Infallible;
 
-    /// This is called only when the connection can send more. Updates for a slow reader wait in its queue, where they are merged.
+    /// This is called only when the connection can send more. Updates for a slow reader wait in its queue, where they
+    /// are conflated.
     fn poll_frame(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
         let stream = self.get_mut();
         loop {
@@ -255,10 +256,10 @@ impl Chunk {
     }
 }
 
-/// The maximum length of the member `n`, the number of merged updates.
+/// The maximum length of the member `n`, the number of conflated updates.
 const N_BYTES_MAX: usize = 32;
 
-/// A message as an event without merged updates, encoded once for all streams.
+/// A message as an event without conflated updates, encoded once for all streams.
 fn shared(message: &Broadcast) -> Option<&Bytes> {
     message.frame(FrameSlot::EventStream.index(), || build(message))
 }
@@ -304,7 +305,7 @@ fn build(message: &Broadcast) -> Option<Bytes> {
     Some(out.into())
 }
 
-/// Encodes a message that its topic type merges itself, such as a change of a state.
+/// Encodes a message that its topic type conflates itself, such as a change of a state.
 fn build_change(message: &Broadcast, payload: &Payload) -> Option<Bytes> {
     let Payload::Json(payload) = payload else { return None };
     let mut out = Vec::with_capacity(payload.len() + 96);
@@ -323,7 +324,8 @@ fn write_with_position(out: &mut Vec<u8>, topic: &Topic, payload: &[u8]) {
     write_with_topic(out, topic, payload);
 }
 
-/// Writes the event for a topic that the stream leaves out. It is not named `error`, because browsers use that name for a lost connection.
+/// Writes the event for a topic that the stream leaves out. It is not named `error`, because browsers use that name for
+/// a lost connection.
 fn write_refused(out: &mut Vec<u8>, error: &ReadError) {
     let data = serde_json::json!({"topic": error.wrong_name(), "code": error.code(), "detail": error.to_string()});
     out.extend_from_slice(format!("event: refused\ndata: {data}").as_bytes());

@@ -1,4 +1,4 @@
-//! Tables in `POST /v1/quotes`, and the parameters that give them the meaning of files.
+//! Tables in `POST /v1/quotes`, and the parameters that have them read by the rules for files.
 
 use std::path::Path;
 
@@ -56,7 +56,7 @@ fn with_hint(error: BodyError) -> BodyError {
     BodyError::Malformed(problem + hint)
 }
 
-/// `None` if the table has the meaning of a body.
+/// `None` if the table is read by the rules for request bodies, and not by those for files.
 fn file_options(uri: &Uri) -> Result<Option<FileOptions>, HttpProblem> {
     let invalid = |problem: String| HttpProblem::bad_request("invalid_params", for_requests(&problem));
     let Query(TableParams { meaning, columns, zone, file_name, symbol }) =

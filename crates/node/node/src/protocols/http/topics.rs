@@ -17,7 +17,7 @@ use crate::{
     protocols::{problem, problem::HttpProblem},
 };
 
-/// The same for all topics, so that the OpenAPI document can state it.
+/// The highest `limit`. It is the same for all topics, so that the OpenAPI document can state it.
 const LIMIT_MAX: usize = 1_000;
 
 #[derive(Debug, Deserialize)]

@@ -1,4 +1,4 @@
-//! `GET /v1/trades/{symbol}`: the remembered trades of a symbol.
+//! `GET /v1/trades/{symbol}`: the recent trades of a symbol, from its deduplication window.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use tickwire_topics::{reading::with_delay, trades::SNAPSHOT_TRADES};
 use super::{
     Client, PathText, limit,
     quotes::{json_answer, owner_unreachable},
-    ranges::{NEXT, TextFormat, csv_answer, page_members, set_header, wants_csv},
+    ranges::{NEXT, TextFormat, csv_response, page_members, set_header, wants_csv},
     symbol,
     times::{TimeParams, TimeRange, trade_range},
     versions::DELAY,
@@ -26,7 +26,7 @@ use crate::{
     protocols::{http::versions::AcceptedVersion, problem::HttpProblem},
 };
 
-/// The most trades of a response, about 2 MB.
+/// The most trades in a response, about 2 MB.
 const LIMIT_MAX: usize = 20_000;
 
 #[derive(Debug, Deserialize)]
@@ -68,7 +68,7 @@ pub(super) async fn read(
     let range = read_range(&state.market, &symbol, query).await.map_err(refused)?;
     let next = range.next_before().map(|seq| seq.to_string());
     let mut response = match is_csv {
-        true => csv_answer(&format!("{symbol}_trades"), range.to_csv()),
+        true => csv_response(&format!("{symbol}_trades"), range.to_csv()),
         false => json_answer(with_delay(range_json(&range, next.as_deref()).into(), delay)),
     };
     set_header(&mut response, NEXT, next.as_deref());

@@ -1,6 +1,8 @@
-//! TradingView's UDF protocol: the routes below `/udf`, which its Charting Library reads through `UDFCompatibleDatafeed`.
+//! TradingView's UDF protocol: the routes below `/udf`, which its Charting Library reads through
+//! `UDFCompatibleDatafeed`.
 //!
-//! Times are seconds since 1970, and prices are numbers. The library reads an error from the body, whatever the status is.
+//! Times are seconds since 1970, and prices are numbers. The library reads an error from the body, whatever the status
+//! is.
 
 mod history;
 mod quotes;
@@ -89,7 +91,8 @@ async fn serve(route: &str, request: Request, state: Arc<Node>) -> Response {
     }
 }
 
-/// `GET /udf/config`: what this server supports. The filters of the search come from the instruments that the client may read.
+/// `GET /udf/config`: what this server supports. The filters of the search come from the instruments that the client
+/// may read.
 pub(super) async fn config(State(state): State<Arc<Node>>, client: Result<Client, HttpProblem>) -> Response {
     let settings = state.settings.load();
     let reader = client.ok().map(|client| client.principal).filter(|principal| settings.may_list(principal).is_ok());

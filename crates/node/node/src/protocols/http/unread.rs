@@ -1,8 +1,8 @@
 //! Discards the unread bodies of HTTP/2 requests.
 //!
-//! A refusal is usually sent before the body has arrived. HTTP/2 then ends the stream with RST_STREAM and the code `NO_ERROR` (RFC 9113, section
-//! 8.1), and some clients, such as curl 7.88, discard the response because of it. Reading the rest of a short body avoids the reset. For HTTP/1
-//! the HTTP server already does this.
+//! A refusal is usually sent before the body has arrived. HTTP/2 then ends the stream with RST_STREAM and the code
+//! `NO_ERROR` (RFC 9113, section 8.1), and some clients, such as curl 7.88, discard the response because of it. Reading
+//! the rest of a short body avoids the reset. For HTTP/1 the HTTP server already does this.
 
 use std::{
     pin::Pin,
@@ -21,7 +21,8 @@ use hyper::body::{Frame, SizeHint};
 use tickwire_runtime::lifecycle::Tasks;
 use tokio::runtime::Handle;
 
-/// How much of an unread body is discarded: the initial flow control window of a stream, which the client may send without asking.
+/// How much of an unread body is discarded: the initial flow control window of a stream, which the client may send
+/// without asking.
 const BYTES_MAX: usize = 64 * 1024;
 
 /// How long to wait for the rest of the body.
@@ -102,7 +103,8 @@ mod tests {
 
     use super::*;
 
-    /// A request whose body has this many pieces of 1 KiB, and a count of the pieces that were read. The end of the body counts as one.
+    /// A request whose body has this many pieces of 1 KiB, and a count of the pieces that were read. The end of the
+    /// body counts as one.
     fn request(version: Version, pieces: usize) -> (Request, Arc<AtomicUsize>) {
         let read = Arc::new(AtomicUsize::new(0));
         let count = Arc::clone(&read);

@@ -76,7 +76,7 @@ pub(crate) async fn follow(
         _ => Ok(()),
     };
     list.add(items(&params.symbols), has_symbols).map_err(refused)?;
-    // It has no topics, and only says when the stream must end or show a sign of life.
+    // This subscription has no topics. It only reports when the stream must end or send a keep-alive.
     let lifetime = StreamSubscription::new(&node.streams, Some(&client), "sse", None).map_err(refusal)?;
     let mut lifetime = Some(lifetime.with_keep_alive(KEEP_ALIVE).in_session(node.user_sessions.start(&client, origin)));
     let next = move |context: &mut Context<'_>| {

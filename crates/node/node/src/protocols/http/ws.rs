@@ -32,8 +32,8 @@ impl SocketGateway {
         SocketUpgrades { workers: self.node.workers.clone(), accept: Box::new(accept) }
     }
 
-    /// Decides about a request that no HTTP server has seen. `None` if it is not a valid upgrade or exceeds a limit. Nothing has been counted or
-    /// logged then, because the HTTP server answers the request.
+    /// Decides about a request that no HTTP server has seen. `None` if it is not a valid upgrade or exceeds a limit.
+    /// Nothing has been counted or logged then, because the HTTP server answers the request.
     fn accept_upgrade(self: &Arc<Self>, head: Parts, connection: &Connection) -> Option<PendingUpgrade> {
         let settings = self.node.settings.load();
         let (mount, transport) = settings.transport(head.uri.path())?;
@@ -57,7 +57,7 @@ impl SocketGateway {
         Some(PendingUpgrade { decision: Box::pin(decision), is_costly })
     }
 
-    /// Decides about a valid upgrade, by the state of the node and by the rights and limits of the client.
+    /// Decides about a valid upgrade, by the state of the node and by the permissions and limits of the client.
     async fn open(
         &self,
         mount: &Mount,

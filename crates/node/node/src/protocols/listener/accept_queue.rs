@@ -1,7 +1,8 @@
 //! The accept loop of a port, and the connections that have not sent a request yet.
 //!
-//! When many clients reconnect, the kernel's queue must not overflow. So connections are accepted at once and served at a limited rate. A
-//! waiting connection costs a file descriptor and a few words of memory. It gets a task only when its first bytes arrive, if at all.
+//! When many clients reconnect, the kernel's queue must not overflow. So connections are accepted at once and served at
+//! a limited rate. A waiting connection costs a file descriptor and a few words of memory. It gets a task only when its
+//! first bytes arrive, if at all.
 
 use std::{
     collections::VecDeque,
@@ -38,10 +39,12 @@ const LISTENER: Token = Token(usize::MAX);
 /// How many connections are accepted and served before the task yields to others.
 const ACCEPTS_PER_TURN: usize = 256;
 const SERVED_PER_TURN: usize = 32;
-/// Fewer connections are served while the kernel's queue has more: a client that finds the queue full retries after a second at the earliest.
+/// Fewer connections are served while the kernel's queue has more: a client that finds the queue full retries after a
+/// second at the earliest.
 const SERVED_WHILE_ACCEPTING: usize = 8;
 
-/// The shortest pause when `limits.accepts_per_second` is reached. A wake-up for each connection would cost more than the connection.
+/// The shortest pause when `limits.accepts_per_second` is reached. A wake-up for each connection would cost more than
+/// the connection.
 const PACE_PAUSE_MIN: Duration = Duration::from_millis(5);
 
 /// How much of the first request is read here. The HTTP server reads longer requests.
@@ -139,7 +142,8 @@ impl AcceptQueue {
     async fn wait(&mut self) -> io::Result<()> {
         let to_serve = !self.accepted.is_empty() || !self.readable.is_empty();
         if to_serve && self.serve_at > Instant::now() {
-            // The rate is used up, so new connections would have to wait too. The kernel's queue has room for such a short time.
+            // The rate is used up, so new connections would have to wait too. The kernel's queue has room for such a
+            // short time.
             tokio::time::sleep_until(self.serve_at.into()).await;
         }
         let due =
@@ -227,7 +231,7 @@ impl AcceptQueue {
                 }
             },
         };
-        self.server.keep_room(now.into());
+        self.server.keep_free_slots(now.into());
         let counted = Counted::of(&self.open);
         self.accepted.push_back(PendingConnection { stream, connection, since: now, counted });
     }
@@ -236,7 +240,7 @@ impl AcceptQueue {
     fn serve_next(&mut self, port: &Port, now: Instant) {
         let mut adopting = port.sockets.as_ref().map(|sockets| sockets.workers.adopting());
         let plain = port.protocol.as_ref().filter(|_| port.tls.is_none());
-        let mut devices = plain.and_then(|protocol| Some((protocol, protocol.workers()?.adopting())));
+        let mut direct_to_workers = plain.and_then(|protocol| Some((protocol, protocol.workers()?.adopting())));
         for _ in 0..if self.acceptable { SERVED_WHILE_ACCEPTING } else { SERVED_PER_TURN } {
             if self.serve_at > now {
                 return;
@@ -252,7 +256,7 @@ impl AcceptQueue {
                     pending
                 }
             };
-            let silent = match &mut devices {
+            let silent = match &mut direct_to_workers {
                 Some((protocol, adopting)) if !self.server.needs_proxy_header(&pending.connection) => {
                     self.read_connect(protocol, adopting, pending)
                 }
@@ -289,7 +293,8 @@ impl AcceptQueue {
         None
     }
 
-    /// Reads the first message of a client, and usually gives the connection to a worker at once. Returns the connection if it has not sent anything yet.
+    /// Reads the first message of a client, and usually gives the connection to a worker at once. Returns the
+    /// connection if it has not sent anything yet.
     fn read_connect(
         &mut self,
         protocol: &Arc<dyn PortProtocol>,
@@ -336,8 +341,8 @@ impl AcceptQueue {
         });
     }
 
-    /// Has the HTTP server serve a connection. `read` are its first bytes, `answer` is the response to its first request if there is one
-    /// already.
+    /// Has the HTTP server serve a connection. `read` are its first bytes, `answer` is the response to its first
+    /// request if there is one already.
     fn serve_http(&self, pending: PendingConnection, read: Bytes, answer: Option<Response>) {
         let server = Arc::clone(&self.server);
         self.tasks.spawn("connection", serve_read(server, pending, read, answer));
@@ -471,8 +476,8 @@ fn first_data(read: io::Result<usize>) -> io::Result<Option<usize>> {
 
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
-/// The pause after a failed accept. If the process has no file descriptors left, the loop must not spin. If the client has already gone, there
-/// is no pause.
+/// The pause after a failed accept. If the process has no file descriptors left, the loop must not spin. If the client
+/// has already gone, there is no pause.
 fn accept_failed(port: &'static str, error: &io::Error) -> Option<Duration> {
     static FAILED: Throttle = Throttle::new(Duration::from_secs(1));
     if matches!(error.kind(), io::ErrorKind::ConnectionAborted | io::ErrorKind::ConnectionReset) {

@@ -66,14 +66,16 @@ pub fn bind_datagrams(key: &str, address: SocketAddr, has_tcp: bool) -> Result<(
     (1..attempts).fold(both(), |result, _| result.or_else(|_| both()))
 }
 
-/// Sets the options of all connections on the listener. They inherit them, which saves three system calls for each connection.
+/// Sets the options of all connections on the listener. They inherit them, which saves three system calls for each
+/// connection.
 fn set_options(socket: &Socket) -> io::Result<()> {
-    /// The kernel closes a connection whose client acknowledges nothing or has a full receive buffer for this long, so every write has a
-    /// deadline.
+    /// The kernel closes a connection whose client acknowledges nothing or has a full receive buffer for this long, so
+    /// every write has a deadline.
     const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(60);
-    /// How many unsent bytes the kernel may hold. The default is megabytes, and a slow client would read minutes of old prices first. Updates
-    /// that wait in the server can still be replaced by newer ones. At 48 kbit/s, this takes three seconds. It does not limit
-    /// the bytes that are on their way, and so not the speed of a long link.
+    /// How many unsent bytes the kernel may hold. The default is megabytes, and a slow client would read minutes of old
+    /// prices first. Updates that wait in the server can still be replaced by newer ones. At 48 kbit/s, this takes
+    /// three seconds. It does not limit the bytes that are in flight, and so not the speed of a connection with a long
+    /// round trip.
     const UNSENT_MAX: u32 = 16 * 1024;
     // The server writes complete messages, so waiting for more data would only delay them.
     socket.set_tcp_nodelay(true)?;

@@ -1,6 +1,8 @@
-//! Serves a connection of HTTP/1.1 without the HTTP server while it only posts to one path. That server costs as much as 20 quotes for each request.
+//! Serves a connection of HTTP/1.1 without the HTTP server while it only posts to one path. That server spends as much
+//! CPU time on each request as 20 quotes take.
 //!
-//! For any other request, and for a timeout or a drain, the connection goes to the HTTP server with all unanswered bytes, and stays there.
+//! For any other request, and for a timeout or a drain, the connection goes to the HTTP server with all unanswered
+//! bytes, and stays there.
 
 mod head;
 
@@ -26,7 +28,7 @@ use tokio::{
 use self::head::{HeadParser, Parsed};
 use super::{timeouts::ConnectionTimeouts, upgrade::encode_head};
 
-/// The buffer stays with its connection, and longer bodies gain nothing.
+/// Longer bodies go to the HTTP server. They gain nothing here, and their buffer would stay with the connection.
 const BODY_BYTES_MAX: usize = 128 << 10;
 
 /// A slower body goes to the HTTP server, which checks the key and the limits before it reads on.
@@ -45,10 +47,10 @@ pub trait DirectRoute: Send + Sync + Debug {
     fn body_bytes_max(&self) -> usize;
 
     /// Returns the JSON of a 202, or any other response.
-    fn serve<'a>(&'a self, headers: &'a HeaderMap, client: IpAddr, body: Bytes) -> BoxFuture<'a, DirectAnswer>;
+    fn serve<'a>(&'a self, headers: &'a HeaderMap, client: IpAddr, body: Bytes) -> BoxFuture<'a, DirectResponse>;
 }
 
-pub(crate) type DirectAnswer = Result<String, Box<Response>>;
+pub(crate) type DirectResponse = Result<String, Box<Response>>;
 
 pub(super) struct DirectConnection<'a> {
     pub(super) route: &'a dyn DirectRoute,
@@ -65,7 +67,7 @@ impl DirectConnection<'_> {
         stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
         until: impl Future<Output = ()>,
     ) -> io::Result<BytesMut> {
-        // This set polls the future only after its own wake-ups.
+        // `FuturesUnordered` polls `until` only when that future was woken, and not for every request.
         let mut until = FuturesUnordered::from_iter([until]);
         let mut parser = HeadParser::new(self.route.path());
         let mut read = BytesMut::new();
@@ -116,7 +118,7 @@ impl DirectConnection<'_> {
     }
 }
 
-async fn encode(answer: DirectAnswer, out: &mut Vec<u8>) -> io::Result<()> {
+async fn encode(answer: DirectResponse, out: &mut Vec<u8>) -> io::Result<()> {
     let date = HttpDate::from(SystemTime::now());
     out.clear();
     let mut response = match answer {

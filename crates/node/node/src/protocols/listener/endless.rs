@@ -1,7 +1,9 @@
-//! Sends endless responses over HTTP/1.1 without the HTTP server, whose two buffers would take 16 KiB for each idle event stream.
+//! Sends endless responses over HTTP/1.1 without the HTTP server, whose two buffers would take 16 KiB for each idle
+//! event stream.
 //!
-//! The HTTP server sends the head and the first parts of the body. When the body has to wait for the first time, it moves to the [`Handover`] of
-//! its connection. The task of the connection then drops the HTTP server and calls [`EndlessResponse::send`].
+//! The HTTP server sends the head and the first parts of the body. When the body has to wait for the first time, it
+//! moves to the [`Handover`] of its connection. The task of the connection then drops the HTTP server and calls
+//! [`EndlessResponse::send`].
 
 use std::{
     future::poll_fn,
@@ -27,7 +29,8 @@ use tokio::{
 
 use super::{rewind::RewindStream, timeouts::ConnectionTimeouts};
 
-/// Marks a response whose body is long-lived and mostly idle, as an extension. The response must have neither a length nor trailers.
+/// Marks a response whose body is long-lived and mostly idle, as an extension. The response must have neither a length
+/// nor trailers.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct EndlessBody;
 
@@ -61,15 +64,16 @@ pub(super) enum SendError {
 }
 
 impl Handover {
-    /// `None` if the response needs the HTTP server to its end, because it is not chunked or because the request has a body.
+    /// `None` if the response needs the HTTP server to its end, because it is not chunked or because the request has a
+    /// body.
     pub(super) fn offer<B: HttpBody>(&self, request: &Request<B>) -> Option<HandoverOffer> {
         let is_possible =
             request.method() == Method::GET && request.version() == Version::HTTP_11 && request.body().is_end_stream();
         is_possible.then(|| HandoverOffer { handover: self.clone(), is_last: has_close(request.headers()) })
     }
 
-    /// Takes the response once the HTTP server has sent all its bytes. The server flushes before it waits, so it has bytes left only if the
-    /// connection is blocked.
+    /// Takes the response once the HTTP server has sent all its bytes. The server flushes before it waits, so it has
+    /// bytes left only if the connection is blocked.
     ///
     /// Call it after each poll of the HTTP server. Nothing else changes the result, so it needs no waker.
     pub(super) fn poll_take(&self, timeouts: &ConnectionTimeouts) -> Poll<EndlessResponse> {

@@ -4,11 +4,11 @@ mod accept_queue;
 mod bind;
 mod direct;
 mod endless;
+mod idle;
 mod protocol;
 mod proxy_protocol;
 mod refuse;
 mod rewind;
-mod room;
 mod serve;
 #[cfg(test)]
 mod tests;
@@ -36,7 +36,7 @@ pub use self::{
     serve::into_transport,
 };
 pub(crate) use self::{
-    direct::{DirectAnswer, DirectRoute},
+    direct::{DirectResponse, DirectRoute},
     endless::EndlessBody,
     upgrade::{PendingUpgrade, SocketUpgrades, UpgradeDecision, adopt},
 };
@@ -48,12 +48,13 @@ use crate::{
 /// The flow-control window of an HTTP/2 stream: so much of a request can wait until its handler reads it.
 pub(crate) const STREAM_WINDOW_BYTES: u32 = 1 << 20;
 
-/// Everything in which the ports differ before their protocol begins.
+/// The ways in which ports differ before their protocol takes over: limits, TLS and labels.
 #[derive(Debug, Clone, Copy)]
 pub struct PortKind {
     /// The label `port` of metrics and log lines.
     label: &'static str,
-    /// Whether clients use the port. Public ports have connection limits. The admin port has none, so that operators can always reach a full node.
+    /// Whether clients use the port. Public ports have connection limits. The admin port has none, so that operators
+    /// can always reach a full node.
     pub is_public: bool,
     /// Whether the port speaks TLS if `listen.tls` is set.
     has_tls: bool,
@@ -146,8 +147,8 @@ impl Port {
         }
     }
 
-    /// Accepts WebSocket upgrades without the HTTP server, which saves most of their cost when many clients reconnect. With TLS the HTTP server
-    /// handles them.
+    /// Accepts WebSocket upgrades without the HTTP server, which saves most of their cost when many clients reconnect.
+    /// With TLS the HTTP server handles them.
     pub fn with_sockets(self, sockets: SocketUpgrades) -> Self {
         Self { sockets: Some(sockets).filter(|_| self.tls.is_none()), ..self }
     }

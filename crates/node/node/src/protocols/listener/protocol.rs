@@ -1,4 +1,5 @@
-//! Ports that do not speak HTTP. The listener handles their limits, PROXY headers and TLS, and then passes each connection on.
+//! Ports that do not speak HTTP. The listener handles their limits, PROXY headers and TLS, and then passes each
+//! connection on.
 
 use std::{fmt, io, sync::Arc};
 
@@ -18,13 +19,15 @@ use super::rewind::RewindStream;
 
 /// Serves the connections of a port.
 pub trait PortProtocol: Send + Sync + fmt::Debug {
-    /// Serves a connection, which counts for the limits until `connection` is dropped. The client's first message is due at `until`.
+    /// Serves a connection, which counts for the limits until `connection` is dropped. The client's first message is
+    /// due at `until`.
     fn serve(&self, stream: AcceptedStream, connection: Connection, until: Instant) -> BoxFuture<'_, ()>;
 
     /// Whether connections may begin with a header of the PROXY protocol.
     fn has_proxy_protocol(&self) -> bool;
 
-    /// The workers that own the connections, if clients always speak first. Only such a protocol needs the two methods below.
+    /// The workers that own the connections, if clients always speak first. Only such a protocol needs the two methods
+    /// below.
     fn workers(&self) -> Option<&Pool> {
         None
     }

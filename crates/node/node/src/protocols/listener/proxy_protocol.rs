@@ -33,7 +33,8 @@ pub(super) enum ProxyHeader {
     Client(SocketAddr),
 }
 
-/// Whether the first bytes of a connection may be a header or a part of one. TLS, MQTT and valid HTTP differ from it after a few bytes.
+/// Whether the first bytes of a connection may be a header or a part of one. TLS, MQTT and valid HTTP differ from it
+/// after a few bytes.
 pub(super) fn may_begin(bytes: &[u8]) -> bool {
     // Proxies also pass on HTTP requests with the method `PROXY`, and take a node that does not answer them for dead.
     [&b"PROXY TCP"[..], b"PROXY UNKNOWN", SIGNATURE]
@@ -41,8 +42,8 @@ pub(super) fn may_begin(bytes: &[u8]) -> bool {
         .any(|signature| signature.iter().zip(bytes).all(|(one, other)| one == other))
 }
 
-/// Reads the header if there is one. `read` has the bytes that were read before, and afterwards the bytes after the header. Nothing is read
-/// after a header or from a TLS handshake, which needs the connection from its first byte.
+/// Reads the header if there is one. `read` has the bytes that were read before, and afterwards the bytes after the
+/// header. Nothing is read after a header or from a TLS handshake, which needs the connection from its first byte.
 ///
 /// # Errors
 /// If the header is malformed, or the connection ends.
@@ -113,7 +114,8 @@ fn parse(header: &[u8]) -> Option<ProxyHeader> {
 mod tests {
     use super::*;
 
-    /// The header at the beginning of some data, and the data after it. The result must not depend on how much was read before.
+    /// The header at the beginning of some data, and the data after it. The result must not depend on how much was read
+    /// before.
     async fn header_of(sent: &[u8]) -> Result<(ProxyHeader, Vec<u8>), io::ErrorKind> {
         let mut results = Vec::new();
         for known in 0..=sent.len() {

@@ -21,7 +21,8 @@ use tokio_rustls::TlsAcceptor;
 
 use super::{PortKind, proxy_protocol, rewind::RewindStream, upgrade::encode_head};
 
-/// Refuses a connection, of which `read` was read. The client gets an explanation, unless too many explanations are being sent at the moment.
+/// Refuses a connection, of which `read` was read. The client gets an explanation, unless too many explanations are
+/// being sent at the moment.
 pub(super) fn connection(
     tls: Option<&Tls>,
     limiter: &ConnectionLimiter,
@@ -50,7 +51,8 @@ pub(super) fn connection(
 }
 
 async fn explain(mut stream: impl AsyncRead + AsyncWrite + Unpin, mut exceeded: LimitExceeded) -> io::Result<()> {
-    // Closing a connection with unread bytes resets it, and the client loses the response. So the request is read first.
+    // Closing a connection with unread bytes resets it, and the client loses the response. So the request is read
+    // first.
     let mut head = [0; 2048];
     let mut read = stream.read(&mut head).await?;
     if !head[..read].contains(&b'\n') {

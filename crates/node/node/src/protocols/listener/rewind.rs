@@ -19,8 +19,9 @@ use tokio::{
 pub(super) struct RewindStream<T> {
     unread: Bytes,
     inner: T,
-    /// Whether the end is reported one poll later. The HTTP server drops the current request if it reads the end before it has the answer, but a
-    /// client that closes its side right after the request, such as `nc -N`, still waits for that answer.
+    /// Whether the end is reported one poll later. The HTTP server drops the current request if it reads the end before
+    /// it has the answer, but a client that closes its side right after the request, such as `nc -N`, still waits for
+    /// that answer.
     delays_end: bool,
 }
 
@@ -28,8 +29,9 @@ impl RewindStream<TcpStream> {
     /// A new connection without TLS, with the bytes that have already been read.
     pub(super) async fn of_tcp(read: Bytes, inner: TcpStream) -> Self {
         if !read.is_empty() {
-            // The runtime does not know yet that the new connection is writable, so the first write would have to wait. The HTTP server loses a
-            // response that has to wait if it closes the connection afterwards. An error occurs again with that write.
+            // The runtime does not know yet that the new connection is writable, so the first write would have to wait.
+            // The HTTP server loses a response that has to wait if it closes the connection afterwards. An error occurs
+            // again with that write.
             let _ = std::future::poll_fn(|cx| inner.poll_write_ready(cx)).await;
         }
         Self { unread: read, inner, delays_end: true }
@@ -69,8 +71,8 @@ impl<T: AsyncRead + Unpin> RewindStream<T> {
         Ok(bytes[..len] == *expected)
     }
 
-    /// Waits until the client closes its side, and consumes nothing. Once the client has sent more bytes, this reads no further and waits
-    /// forever, which bounds their memory.
+    /// Waits until the client closes its side, and consumes nothing. Once the client has sent more bytes, this reads no
+    /// further and waits forever, which bounds their memory.
     pub(super) fn poll_closed(&mut self, cx: &mut Context<'_>) -> Poll<io::Error> {
         if !self.unread.is_empty() {
             return Poll::Pending;

@@ -45,11 +45,11 @@ use super::{
     AcceptedStream, DirectRoute, Port, PortKind, PortProtocol,
     direct::DirectConnection,
     endless::{EndlessResponse, Handover, SendError},
+    idle::HttpConnections,
     proxy_protocol,
     proxy_protocol::ProxyHeader,
     refuse,
     rewind::RewindStream,
-    room::HttpConnections,
     timeouts::{ConnectionTimeouts, TimedBody, TimedStream, TimeoutKind, TimeoutLimits},
 };
 
@@ -113,7 +113,7 @@ impl Server {
     }
 
     /// Whether the port has another protocol than HTTP.
-    fn is_for_devices(&self) -> bool {
+    fn has_other_protocol(&self) -> bool {
         self.protocol.is_some()
     }
 
@@ -122,19 +122,20 @@ impl Server {
         self.protocol.as_ref().is_some_and(|protocol| protocol.workers().is_none())
     }
 
-    /// Whether the port is for devices, and `mqtt.proxy_protocol` is set.
+    /// Whether the port has another protocol than HTTP, and that protocol accepts PROXY headers.
     fn has_proxy_protocol(&self) -> bool {
         self.protocol.as_ref().is_some_and(|protocol| protocol.has_proxy_protocol())
     }
 
-    /// Keeps some places free for further connections.
-    pub(super) fn keep_room(&self, now: Instant) {
+    /// Keeps some slots free for further connections.
+    pub(super) fn keep_free_slots(&self, now: Instant) {
         if let Some(limiter) = &self.limiter {
-            self.connections.keep_room(limiter, now);
+            self.connections.keep_free_slots(limiter, now);
         }
     }
 
-    /// Takes a connection that exceeds a limit. It is served if it can have the place of an idle connection, and refused otherwise.
+    /// Takes a connection that exceeds a limit. It is served if it can have the slot of an idle connection, and refused
+    /// otherwise.
     pub(super) fn replace_idle_or_refuse(
         self: &Arc<Self>,
         stream: TcpStream,
@@ -143,7 +144,7 @@ impl Server {
         open: &Gauge,
     ) {
         let Some(limiter) = self.limiter.clone() else { return };
-        if self.is_for_devices() {
+        if self.has_other_protocol() {
             return self.refuse(&limiter, stream, Vec::new(), peer, exceeded);
         }
         let started = Instant::now();
@@ -152,7 +153,7 @@ impl Server {
         };
         let (server, open) = (Arc::clone(self), open.clone());
         self.tasks.spawn("connection", async move {
-            let admitted = server.connections.wait_for_room(&limiter, peer).await;
+            let admitted = server.connections.wait_for_slot(&limiter, peer).await;
             drop(waiting);
             match admitted {
                 Ok(connection) => {
@@ -205,7 +206,8 @@ impl Server {
     ) {
         const TIMEOUT: Duration = Duration::from_secs(1);
         if self.speaks_first() {
-            // CoAP clients take the end of the connection for a refusal, and the server does not know how an own protocol refuses.
+            // CoAP clients take the end of the connection for a refusal, and the server does not know how the protocol
+            // of a custom listener refuses.
             return exceeded.report(peer);
         }
         let Some(protocol) = self.protocol.clone() else {
@@ -228,15 +230,17 @@ impl Server {
         });
     }
 
-    /// Whether a connection must begin with a PROXY header. On the other ports, a trusted proxy may name its clients in its requests instead.
+    /// Whether a connection must begin with a PROXY header. On the other ports, a trusted proxy may name its clients in
+    /// its requests instead.
     pub(super) fn needs_proxy_header(&self, connection: &Connection) -> bool {
         connection.via == Via::ProxyItself && self.has_proxy_protocol()
     }
 
-    /// Reads the PROXY header of a connection, if it has one. Returns the bytes after it, and the connection of the client. `None` if it is refused.
+    /// Reads the PROXY header of a connection, if it has one. Returns the bytes after it, and the connection of the
+    /// client. `None` if it is refused.
     ///
-    /// Only trusted proxies are believed. Other headers are skipped: a load balancer that preserves the addresses of its clients sends them too,
-    /// and then the connection has the right address already.
+    /// Only trusted proxies are believed. Other headers are skipped: a load balancer that preserves the addresses of
+    /// its clients sends them too, and then the connection has the right address already.
     async fn pass_proxy(
         &self,
         mut stream: TcpStream,
@@ -253,7 +257,7 @@ impl Server {
         else {
             return Some((stream, read, connection));
         };
-        let admitted = match self.is_for_devices() {
+        let admitted = match self.has_other_protocol() {
             true => limiter.admit_proxied(&connection, client),
             false => limiter.admit_passed_on(&connection, client),
         };
@@ -280,7 +284,7 @@ impl Server {
             () = self.tasks.cancelled().cancelled() => return None,
         };
         let is_needed = self.needs_proxy_header(connection);
-        let is_allowed = !self.is_for_devices() || self.has_proxy_protocol();
+        let is_allowed = !self.has_other_protocol() || self.has_proxy_protocol();
         let cause = match header {
             Ok(Ok(ProxyHeader::Absent)) if is_needed => "the connection does not begin with a PROXY header",
             Ok(Ok(header)) if is_allowed || header == ProxyHeader::Absent => return Some(header),
@@ -317,8 +321,8 @@ impl Server {
         protocol.serve(stream, connection, Instant::now() + self.limits.header).await;
     }
 
-    /// Serves a connection on a port without TLS. `first` is its first byte, `answer` is the response to its first request if there is one
-    /// already.
+    /// Serves a connection on a port without TLS. `first` is its first byte, `answer` is the response to its first
+    /// request if there is one already.
     pub(super) async fn serve_plain(
         &self,
         first: u8,
@@ -366,13 +370,14 @@ impl Server {
         }
     }
 
-    /// Serves a connection until it ends, times out or has to close. The time for its first request counts from `started`.
+    /// Serves a connection until it ends, times out or has to close. The time for its first request counts from
+    /// `started`.
     async fn serve_http<T>(
         &self,
         mut stream: RewindStream<T>,
         connection: Connection,
         started: Instant,
-        mut first_answer: Option<Response>,
+        mut first_response: Option<Response>,
     ) where
         T: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
@@ -382,7 +387,7 @@ impl Server {
         let _listed = self.connections.add(peer, &http.timeouts);
         // The boxes are freed before an endless response is sent.
         let Some(version) = Box::pin(self.read_version(&mut stream, &http, started)).await else { return };
-        if let Some(route) = self.direct.as_deref().filter(|_| first_answer.is_none() && stream.has_unread(b"POST")) {
+        if let Some(route) = self.direct.as_deref().filter(|_| first_response.is_none() && stream.has_unread(b"POST")) {
             match Box::pin(self.serve_direct(route, &mut stream, &http)).await {
                 Ok(unanswered) => stream.rewind(&unanswered),
                 // A timeout of the kernel means a dead client, not a slow one.
@@ -393,7 +398,7 @@ impl Server {
             }
         }
         loop {
-            let served = Box::pin(self.serve_requests(stream, version, &http, first_answer.take())).await;
+            let served = Box::pin(self.serve_requests(stream, version, &http, first_response.take())).await;
             let Some((returned, response)) = served else { return };
             stream = returned;
             let is_last = response.is_last;
@@ -429,7 +434,8 @@ impl Server {
         direct.serve(&mut TimedStream::new(stream, timeouts.clone()), until).await
     }
 
-    /// Whether a connection begins with HTTP/2, or else with HTTP/1. `None` if it fails, times out or has to close before that is known.
+    /// Whether a connection begins with HTTP/2, or else with HTTP/1. `None` if it fails, times out or has to close
+    /// before that is known.
     async fn read_version<T: AsyncRead + Unpin>(
         &self,
         stream: &mut RewindStream<T>,
@@ -453,26 +459,27 @@ impl Server {
         None
     }
 
-    /// Has the HTTP server serve requests. Returns the connection if an endless response leaves the server, and `None` if the connection is over.
+    /// Has the HTTP server serve requests. Returns the connection if an endless response leaves the server, and `None`
+    /// if the connection is over.
     async fn serve_requests<T>(
         &self,
         stream: RewindStream<T>,
         version: Version,
         http: &ServedConnection,
-        first_answer: Option<Response>,
+        first_response: Option<Response>,
     ) -> Option<(RewindStream<T>, EndlessResponse)>
     where
         T: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
         let ServedConnection { connection, timeouts, retires_at } = http;
         let retires_at = *retires_at;
-        let first_answer = Mutex::new(first_answer);
+        let first_response = Mutex::new(first_response);
         let handover = Handover::default();
         let service = service_fn(|request: Request<Incoming>| {
             let is_http2 = request.version() >= Version::HTTP_2;
             let open_request = timeouts.begin_request(is_http2);
             let offer = handover.offer(&request);
-            let answer = match first_answer.lock().take() {
+            let answer = match first_response.lock().take() {
                 Some(answer) => Either::Left(ready(Ok((answer, connection.clone())))),
                 None => Either::Right(self.answer(connection, request)),
             };
@@ -502,7 +509,8 @@ impl Server {
         let mut closing_since: Option<Instant> = None;
         let mut response = loop {
             let checked_at = tokio::select! {
-                // Received bytes are read before the timeouts are checked, so that a busy node does not close connections that were in time.
+                // Received bytes are read before the timeouts are checked, so that a busy node does not close
+                // connections that were in time.
                 biased;
                 ended = &mut served => {
                     if let Err(error) = ended {
@@ -548,9 +556,9 @@ impl Server {
 
     /// Waits until the connection has to close, because the node drains or the connection has reached its maximum age.
     ///
-    /// HTTP/2 can announce the end at any time. HTTP/1.1 can only announce it in a response, with `Connection: close`. Without that a client
-    /// that publishes in a loop would lose the request that it is sending. So an old HTTP/1.1 connection stays open for its next request, and a
-    /// draining node waits a moment for it.
+    /// HTTP/2 can announce the end at any time. HTTP/1.1 can only announce it in a response, with `Connection: close`.
+    /// Without that a client that publishes in a loop would lose the request that it is sending. So an old HTTP/1.1
+    /// connection stays open for its next request, and a draining node waits a moment for it.
     async fn should_close(&self, timeouts: &ConnectionTimeouts, retires_at: Option<Instant>) {
         const LAST_REQUEST: Duration = Duration::from_secs(1);
         let cancelled = self.tasks.cancelled();
@@ -593,8 +601,8 @@ impl Server {
     }
 }
 
-/// Tells an HTTP/1.1 client that the connection closes after this response. An upgrade needs the header for itself, and ends the requests
-/// anyway.
+/// Tells an HTTP/1.1 client that the connection closes after this response. An upgrade needs the header for itself, and
+/// ends the requests anyway.
 fn announce_close(response: &mut Response) {
     if response.status() != StatusCode::SWITCHING_PROTOCOLS {
         response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
@@ -620,8 +628,9 @@ fn log_refusal(sent: Option<std::io::Result<()>>, peer: SocketAddr) {
     }
 }
 
-/// Performs the TLS handshake. The client has `timeout` for its first message, counted from `started`, and again for its answer to ours. The
-/// time that the node needs for the signature, or waits for it when many clients connect, does not count.
+/// Performs the TLS handshake. The client has `timeout` for its first message, counted from `started`, and again for
+/// its answer to ours. The time that the node needs for the signature, or waits for it when many clients connect, does
+/// not count.
 async fn handshake(
     stream: TcpStream,
     config: Arc<rustls::ServerConfig>,
@@ -640,7 +649,8 @@ async fn handshake(
     }
 }
 
-/// The first byte of a connection, which is peeked at unless it was read. `None` if the client closes the connection before.
+/// The first byte of a connection, which is peeked at unless it was read. `None` if the client closes the connection
+/// before.
 async fn first_byte(read: &[u8], stream: &TcpStream) -> Option<u8> {
     if let Some(first) = read.first() {
         return Some(*first);
@@ -660,10 +670,12 @@ fn http2_builder(tasks: &Tasks) -> http2::Builder<Tasks> {
     const PING_INTERVAL: Duration = Duration::from_secs(20);
     /// Open requests of one connection.
     const STREAMS_MAX: u32 = 100;
-    /// Streams that a client opens and resets before the server handles them. A connection with more of them is closed (CVE-2023-44487).
+    /// Streams that a client opens and resets before the server handles them. A connection with more of them is closed
+    /// (CVE-2023-44487).
     const RESETS_MAX: usize = 20;
-    /// Streams that the server resets because of a late frame. This happens whenever a call is refused before its message has arrived. hyper
-    /// counts them over the whole life of a connection, and a proxy keeps one connection with the calls of many clients for days.
+    /// Streams that the server resets because of a late frame. This happens whenever a call is refused before its
+    /// message has arrived. hyper counts them over the whole life of a connection, and a proxy keeps one connection
+    /// with the calls of many clients for days.
     const LATE_FRAMES_MAX: usize = 1_000_000;
     /// Buffered bytes of one response. With the number of streams this bounds the memory of a connection. Newer prices
     /// cannot replace these bytes.
@@ -685,8 +697,8 @@ fn http2_builder(tasks: &Tasks) -> http2::Builder<Tasks> {
     builder
 }
 
-/// Takes an upgraded connection from the HTTP server, with the bytes that have already been read. `None` if the connection does not come from a
-/// listener of this module.
+/// Takes an upgraded connection from the HTTP server, with the bytes that have already been read. `None` if the
+/// connection does not come from a listener of this module.
 pub fn into_transport(upgraded: Upgraded) -> Option<std::io::Result<(Transport, Bytes)>> {
     let upgraded = match unwrap_upgraded::<TcpStream>(upgraded) {
         Ok((read, stream)) => return Some(stream.into_std().map(|stream| (Transport::Tcp(stream), read))),

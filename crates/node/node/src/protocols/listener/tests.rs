@@ -42,7 +42,8 @@ impl Drop for TestPort {
     }
 }
 
-/// An endless response whose second part comes when the HTTP server is dropped. That cancels the upgrade which the request offers.
+/// An endless response whose second part comes when the HTTP server is dropped. That cancels the upgrade which the
+/// request offers.
 async fn two_parts(request: Request) -> Response {
     let upgrade = hyper::upgrade::on(request);
     let first = futures_util::stream::iter([Ok::<_, Infallible>("first")]);

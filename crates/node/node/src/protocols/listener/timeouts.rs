@@ -1,7 +1,7 @@
 //! Closes connections whose clients are too slow, so that they do not use up the limit of connections.
 //!
-//! [`ConnectionTimeouts`] decides when a client has taken too long. [`TimedStream`] and [`TimedBody`] report the progress of the connection and
-//! of its responses to it.
+//! [`ConnectionTimeouts`] decides when a client has taken too long. [`TimedStream`] and [`TimedBody`] report the
+//! progress of the connection and of its responses to it.
 
 use std::{
     io,
@@ -69,7 +69,7 @@ pub(super) struct ConnectionTimeouts(Arc<Shared>);
 #[derive(Debug)]
 struct Shared {
     state: Mutex<State>,
-    /// Wakes the task of the connection when its place is needed.
+    /// Wakes the task of the connection when its slot is needed.
     close_asked: Notify,
 }
 
@@ -89,7 +89,7 @@ struct State {
     held: Option<Vec<Waker>>,
     /// How often the connection has sent its buffers.
     flushes: u64,
-    /// Another client needs the place of this connection.
+    /// Another client needs the slot of this connection.
     must_close: bool,
 }
 
@@ -128,7 +128,8 @@ impl ConnectionTimeouts {
         self.0.state.lock().held.is_some()
     }
 
-    /// Since when the connection waits for its next request. `None` if it has an open request, or has begun to send one.
+    /// Since when the connection waits for its next request. `None` if it has an open request, or has begun to send
+    /// one.
     pub(super) fn idle_since(&self) -> Option<Instant> {
         let state = self.0.state.lock();
         let is_idle = state.requests.is_empty() && state.header_since.is_none() && !state.must_close;

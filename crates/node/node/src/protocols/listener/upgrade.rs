@@ -1,7 +1,8 @@
-//! WebSocket upgrades that need no HTTP server. When many clients reconnect, most of them send one well-formed upgrade and nothing else.
+//! WebSocket upgrades that need no HTTP server. When many clients reconnect, most of them send one well-formed upgrade
+//! and nothing else.
 //!
-//! This module only recognises such requests. The same code decides about them as about upgrades that the HTTP server has read. Every other
-//! request goes to the HTTP server unchanged.
+//! This module only recognises such requests. The same code decides about them as about upgrades that the HTTP server
+//! has read. Every other request goes to the HTTP server unchanged.
 
 use std::{fmt, panic::AssertUnwindSafe, sync::Arc};
 
@@ -42,8 +43,8 @@ pub(crate) struct UpgradeDecision {
 }
 
 impl SocketUpgrades {
-    /// Decides about the first bytes of a connection. Returns the length of the request with the decision. `None` if the HTTP server has to read
-    /// the request.
+    /// Decides about the first bytes of a connection. Returns the length of the request with the decision. `None` if
+    /// the HTTP server has to read the request.
     pub(super) fn accept(&self, bytes: &[u8], connection: &Connection) -> Option<(PendingUpgrade, usize)> {
         let (head, len) = read_head(bytes)?;
         // After a panic the HTTP server repeats the request, and answers the second panic with a 500.

@@ -32,11 +32,12 @@ pub fn patterns(config: &Config) -> Vec<Pattern> {
     texts.iter().filter_map(|text| text.parse().ok()).collect()
 }
 
-/// The topic on which nodes with the demo endpoint ask each other to close sockets. It is internal, so clients cannot join it.
+/// The topic on which nodes with the demo endpoint ask each other to close sockets. It is internal, so clients cannot
+/// join it.
 const DISCONNECTS: &str = "\u{1}\u{1}demo:disconnect";
 
-/// Closes the sockets with an id on this node and on all others that run the demo endpoint. Nodes without it are not affected, because the demo
-/// endpoint needs no key.
+/// Closes the sockets with an id on this node and on all others that run the demo endpoint. Nodes without it are not
+/// affected, because the demo endpoint needs no key.
 pub(crate) fn disconnect(workers: &Workers, pubsub: &PubSub, local: &NodeId, id: String) {
     let payload = Payload::Binary(id.clone().into_bytes().into());
     close(workers, id);
@@ -107,7 +108,8 @@ impl Sink for DisconnectRequests {
     }
 }
 
-/// Whether a topic belongs to the demo endpoint. This also works for patterns: a pattern, read as a topic, matches itself.
+/// Whether a topic belongs to the demo endpoint. This also works for patterns: a pattern, read as a topic, matches
+/// itself.
 pub(crate) fn has(topic: &str) -> bool {
     tickwire_demo::PATTERNS.iter().any(|pattern| pattern.parse().is_ok_and(|pattern: Pattern| pattern.matches(topic)))
 }

@@ -1,4 +1,4 @@
-//! Lets Phoenix clients join topics: checks their rights, and serves the topic types that clients only read.
+//! Lets Phoenix clients join topics: checks their permissions, and serves the topic types that clients only read.
 
 use std::{sync::Arc, time::Duration};
 
@@ -27,7 +27,7 @@ pub struct TopicTypeKind {
     pub route: Route,
 }
 
-/// Checks the right to a topic, and passes the join to a kind in which clients can write.
+/// Checks the permission for a topic, and passes the join to a kind in which clients can write.
 struct CheckedKind {
     topics: TopicTypeKind,
     kind: Arc<dyn Kind>,
@@ -49,7 +49,7 @@ impl TopicTypeKind {
 
     fn client_of(&self, request: &JoinRequest) -> Result<Arc<Principal>, Refusal> {
         let client = gate::owner(&request.socket).ok_or_else(|| Refusal::reason("unauthorized"))?.principal();
-        // The rights can have ended before the socket reached its worker.
+        // The permissions can have been revoked before the socket reached its worker.
         if self.settings.end_of(&client).is_some() {
             self.settings.fixed.revocations.has_late_socket.notify_one();
             return Err(Refusal::reason("unauthorized"));
@@ -115,17 +115,17 @@ fn joined(
     events: Events,
     min_interval: Option<Duration>,
 ) -> Result<Joined, Refusal> {
-    let Opened { first, position: floor, lease: hold, .. } = opened.map_err(refusal)?;
+    let Opened { first, position, lease, .. } = opened.map_err(refusal)?;
     let mut joined = match events {
-        Events::Ping if hold.is_none() => Joined::new(QuotesChannel),
-        Events::Ping => Joined::new(ReadChannel { reason: UNHANDLED, _hold: hold }),
-        Events::Refused(reason) => Joined::new(ReadChannel { reason, _hold: hold }),
+        Events::Ping if lease.is_none() => Joined::new(QuotesChannel),
+        Events::Ping => Joined::new(ReadChannel { reason: UNHANDLED, _lease: lease }),
+        Events::Refused(reason) => Joined::new(ReadChannel { reason, _lease: lease }),
     };
     if let Some(reply) = first {
         joined = joined.reply(Payload::Json(reply));
     }
-    if let Some(floor) = floor {
-        joined = joined.floor(floor);
+    if let Some(position) = position {
+        joined = joined.floor(position);
     }
     if let Some(interval) = min_interval {
         joined = joined.min_interval(interval);
@@ -133,7 +133,7 @@ fn joined(
     Ok(joined)
 }
 
-/// The oldest reasons have blanks, as in Phoenix.
+/// Some reasons contain spaces, like those of Phoenix.
 fn refusal(error: ReadError) -> Refusal {
     match error {
         ReadError::Denied { copy: Some(ref copy), .. } => {
@@ -157,7 +157,7 @@ fn refusal(error: ReadError) -> Refusal {
 /// Keeps the messages coming until the client leaves.
 struct ReadChannel {
     reason: &'static str,
-    _hold: Option<TopicLease>,
+    _lease: Option<TopicLease>,
 }
 
 impl Channel for ReadChannel {

@@ -1,6 +1,7 @@
-//! Renews the token of an open socket. Clients send the event `access_token` on any joined topic, as the clients of Supabase do.
+//! Renews the token of an open socket. Clients send the event `access_token` on any joined topic, as the clients of
+//! Supabase do.
 //!
-//! The rights of the new token apply at once. Topics that it does not cover are closed.
+//! The permissions of the new token apply at once. Topics that it does not cover are closed.
 
 use std::{sync::Arc, time::Instant};
 
@@ -62,18 +63,19 @@ impl RenewalError {
 }
 
 impl Renewer {
-    /// Accepts the tokens that the settings accept, and closes the topics that the new rights do not cover. Topics of `exempt` stay open.
+    /// Accepts the tokens that the settings accept, and closes the topics that the new permissions do not cover. Topics
+    /// of `exempt` stay open.
     pub fn new(settings: Arc<ActiveSettings>, catalog: Arc<Catalog>, exempt: Router) -> Self {
         Self { settings, catalog, exempt }
     }
 
     fn covers(&self, principal: &Principal, topic: &Topic) -> bool {
-        let has_right =
+        let has_permission =
             |route| self.catalog.check_right(&self.settings, route, Actor::Client(principal), topic).is_ok();
-        self.exempt.find(topic).is_some() || self.settings.route_of(topic).is_some_and(has_right)
+        self.exempt.find(topic).is_some() || self.settings.route_of(topic).is_some_and(has_permission)
     }
 
-    /// Checks that the token belongs to the user of the socket, and applies its rights.
+    /// Checks that the token belongs to the user of the socket, and applies its permissions.
     fn accept(
         &self,
         owner: &SocketOwner,
@@ -118,7 +120,7 @@ impl Renewer {
                 context.renew(renewal);
             }
             Err(refused) if !refused.newer_keys_may_help => return Err(Denied::from(refused.error).into()),
-            // The token needs newer keys, or the script for rights.
+            // The token needs newer keys, or a call of the script `rights`.
             _ => {
                 let (renewer, handle) = (self.clone(), context.handle().clone());
                 context.defer(async move {
@@ -135,7 +137,8 @@ impl Renewer {
                     };
                     match taken {
                         Ok((renewal, reply)) => {
-                            // If the channel has closed, its socket may still be open. If the socket has closed too, there is nothing to renew.
+                            // If the channel has closed, its socket may still be open. If the socket has closed too,
+                            // there is nothing to renew.
                             let _ = handle.renew(renewal);
                             (Status::Ok, reply)
                         }

@@ -1,4 +1,5 @@
-//! Gives a join with the parameter `allow_delayed` the best version of its topic.
+//! Gives a join with the parameter `allow_delayed` the live topic if the client may read it, and otherwise its delayed
+//! copy.
 
 use std::sync::Arc;
 

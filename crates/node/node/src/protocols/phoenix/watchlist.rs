@@ -1,4 +1,5 @@
-//! Serves a watchlist as a Phoenix channel. The channel edits the list, and a task sends its events as fast as the client reads them.
+//! Serves a watchlist as a Phoenix channel. The channel edits the list, and a task sends its events as fast as the
+//! client reads them.
 
 mod sender;
 

@@ -1,6 +1,7 @@
 //! Estimates how long a message has waited in the receive buffer of its stream.
 //!
-//! It has arrived after the buffer was last empty, and after the node had read enough to make room for it.
+//! A message cannot have arrived before the buffer was last empty, nor before the node had read enough to make room for
+//! it.
 
 use std::{
     collections::VecDeque,

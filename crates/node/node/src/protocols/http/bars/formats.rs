@@ -22,7 +22,7 @@ use super::{
     super::{
         large_body::LargeBody,
         quotes::json_answer,
-        ranges::{NEXT, TextFormat, csv_answer, page_members, prefers, set_header, wants_csv},
+        ranges::{NEXT, TextFormat, csv_response, page_members, prefers, set_header, wants_csv},
     },
     invalid,
 };
@@ -31,7 +31,7 @@ use crate::protocols::{http::versions::DELAY, problem::HttpProblem};
 /// The media type of binary responses.
 const RECORDS: &str = "application/vnd.tickwire.bars";
 
-/// The right to send a large response. It is held until the client has the body.
+/// The permit to send a large response. It is held until the client has the body.
 type Permit = Option<SemaphorePermit<'static>>;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -70,7 +70,7 @@ impl BarsPage {
             BarsFormat::Json => json_answer(with_delay(self.json(next.as_deref()).into(), self.delay)),
             BarsFormat::Csv => {
                 let table = Table { text: self.csv().map_err(|_| HttpProblem::internal())?, _permit: permit };
-                csv_answer(&format!("{}_{}", self.symbol, self.interval.name()), Bytes::from_owner(table))
+                csv_response(&format!("{}_{}", self.symbol, self.interval.name()), Bytes::from_owner(table))
             }
             BarsFormat::Records => records(self.history.bars, permit)?,
         };
@@ -97,7 +97,7 @@ impl BarsPage {
         json
     }
 
-    /// No cell has text of a user.
+    /// No cell contains text from a user, so none needs escaping.
     fn csv(&self) -> Result<String, fmt::Error> {
         let mut out = String::from(match self.history.price {
             BarPrice::Trade => "start,open,high,low,close,volume,turnover,trades,gap\n",

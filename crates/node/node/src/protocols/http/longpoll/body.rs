@@ -1,7 +1,7 @@
 //! Reads the messages of a client with limits of size and time.
 //!
-//! A refused body is still read and discarded, up to a limit. Many clients read the response only after they have sent the whole body, and
-//! closing a connection with unread bytes resets it, so that the client loses the response.
+//! A refused body is still read and discarded, up to a limit. Many clients read the response only after they have sent
+//! the whole body, and closing a connection with unread bytes resets it, so that the client loses the response.
 
 use std::time::Duration;
 

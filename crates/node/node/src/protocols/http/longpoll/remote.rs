@@ -59,7 +59,8 @@ pub(super) async fn publish(
     answer.or_else(|error| gone_or_unreachable(error).map(|()| PublishAnswer::Gone))
 }
 
-/// Decides whether the client should retry. If the link is broken, it may stay broken, so the client gets a new session.
+/// Decides whether the client should retry. If the link is broken, it may stay broken, so the client gets a new
+/// session.
 fn gone_or_unreachable(error: CallError) -> Result<(), SessionUnreachable> {
     match error {
         CallError::Request(RequestError::Full | RequestError::Timeout) => Err(SessionUnreachable(error)),

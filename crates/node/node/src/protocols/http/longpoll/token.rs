@@ -1,7 +1,7 @@
 //! Session tokens of long polling, which tie a request to a session.
 //!
-//! A token names the node of the session, so that every node of the cluster can find it. It is signed and only valid for one mount. It contains
-//! nothing about the client.
+//! A token names the node of the session, so that every node of the cluster can find it. It is signed and only valid
+//! for one mount. It contains nothing about the client.
 
 use std::time::Duration;
 
@@ -51,7 +51,8 @@ pub enum BadToken {
 }
 
 impl SessionTokens {
-    /// Tokens for the sessions of `node`. Nodes that share a key accept each other's tokens. During a change of the key there are two.
+    /// Tokens for the sessions of `node`. Nodes that share a key accept each other's tokens. During a change of the key
+    /// there are two.
     pub fn new(keys: impl IntoIterator<Item = [u8; SIGNATURE_LEN]>, node: NodeId) -> Self {
         Self { keys: keys.into_iter().map(|key| hmac::Key::new(hmac::HMAC_SHA256, &key)).collect(), node }
     }

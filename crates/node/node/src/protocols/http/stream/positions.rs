@@ -1,7 +1,7 @@
 //! The event ids of a stream with several topics.
 //!
-//! A client returns only the last id. So this id has the positions of all topics whose missed messages a new snapshot would lack, such as trades:
-//! `FINGERPRINT,EPOCH/SEQ,EPOCH/SEQ`. The events of other topics have no id.
+//! A client returns only the last id. So this id has the positions of all topics whose missed messages a new snapshot
+//! would lack, such as trades: `FINGERPRINT,EPOCH/SEQ,EPOCH/SEQ`. The events of other topics have no id.
 
 use std::{hash::Hasher as _, io::Write as _};
 
@@ -10,14 +10,15 @@ use tickwire_market::Since;
 use tickwire_pubsub::Topic;
 use tickwire_topics::reading::{ReadPermit, Updates};
 
-/// Each event of such a topic carries about 20 bytes for each of them, and proxies limit the size of a header.
+/// The most topics whose positions an id holds. Each takes about 20 bytes in every event, and proxies limit the size of
+/// the header in which the id returns.
 pub(super) const TOPICS_MAX: usize = 100;
 
 const ID: &[u8] = b"id: ";
 
 #[derive(Debug)]
 pub(super) struct Positions {
-    /// Of the names. Positions of another list would resume the wrong topics.
+    /// A hash of the topics' names, because the positions of another list would resume the wrong topics.
     fingerprint: String,
     /// Sorted by topic.
     topics: Vec<(Topic, Option<Since>)>,

@@ -32,7 +32,7 @@ use crate::{
     protocols::{http::versions::AcceptedVersion, problem::HttpProblem},
 };
 
-/// The most bars of a response. The library asks again for the rest.
+/// The most bars in a response. The library asks again for the rest.
 const BARS_MAX: usize = 5_000;
 
 const MICROS: i64 = 1_000_000;
@@ -63,7 +63,7 @@ pub(in super::super) async fn history(
     if let Some(hours) = state.settings.load().config.bars.hours(&symbol).filter(|_| query.interval == Interval::Day) {
         query.to = query.to.map(|to| with_evening(to, &hours));
     }
-    // A further bar shows that the answer is cut.
+    // Reading one bar beyond the limit shows whether the response is incomplete.
     let limit = query.limit + usize::from(query.limit == BARS_MAX);
     let mut history = read(&state, &symbol, BarsQuery { limit, ..query }, price).await?;
     if below_adjusted.is_some() {
@@ -103,7 +103,8 @@ async fn read(
 ) -> Result<BarHistory, HttpProblem> {
     let history = read_chart(state, symbol, query, price).await?;
     let BarHistory { price, bars, day, missing, .. } = &history;
-    // Charts take an empty answer for the end of the history. So it must not come from a present node whose store fails.
+    // Charts take an empty response for the end of the history. So if the store of a running node has failed, they get
+    // an error instead.
     let view = state.peers.view();
     if bars.is_empty() && view.members().iter().any(|member| missing.contains(&*member.node.name)) {
         return Err(owner_unreachable(&CallError::Request(RequestError::Timeout)));
@@ -114,7 +115,7 @@ async fn read(
     Ok(history)
 }
 
-/// Charts always name their series. If that is the default one, they get it with the imported past of the other.
+/// Charts always name their series. If that is the default one, they get it with the imported bars of the other.
 async fn read_chart(
     state: &Node,
     symbol: &Symbol,
@@ -151,13 +152,15 @@ fn range(params: &HistoryParams) -> Result<BarsQuery, HttpProblem> {
     Ok(BarsQuery { interval, from, to, limit: BARS_MAX })
 }
 
-/// The end of a range of days. In the evening, the next trading day can already have a bar, whose time is midnight. Older parts of a chart end at midnight.
+/// The end of a range of days. In the evening, the next trading day can already have a bar, whose time is midnight.
+/// Older parts of a chart end at midnight.
 fn with_evening(to: i64, hours: &MarketHours) -> i64 {
     let day = hours.period_at(to).trading_day.filter(|_| to % Interval::Day.micros() != 0);
     day.map_or(to, |day| to.max(day + 1))
 }
 
-/// A time in seconds, converted to microseconds. Times before 1970 are valid, because the library asks for them to find the first bar.
+/// A time in seconds, converted to microseconds. Times before 1970 are valid, because the library asks for them to find
+/// the first bar.
 fn seconds(name: &str, text: Option<&str>) -> Result<Option<i64>, HttpProblem> {
     let parse = |text: &str| {
         let wrong =
@@ -167,7 +170,8 @@ fn seconds(name: &str, text: Option<&str>) -> Result<Option<i64>, HttpProblem> {
     text.map(parse).transpose()
 }
 
-/// Writes `{"s": "ok", "t": […], "o": […], "h": […], "l": […], "c": […], "v": […]}`. Prices and volumes keep all their digits.
+/// Writes `{"s": "ok", "t": […], "o": […], "h": […], "l": […], "c": […], "v": […]}`. Prices and volumes keep all their
+/// digits.
 fn columns(bars: &[AnyBar]) -> Vec<u8> {
     let mut out = Vec::with_capacity(64 + bars.len() * 56);
     out.extend_from_slice(b"{\"s\":\"ok\"");

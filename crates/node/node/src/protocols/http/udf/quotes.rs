@@ -33,7 +33,7 @@ use crate::{
     protocols::{http::versions::AcceptedVersion, problem::HttpProblem},
 };
 
-/// The most symbols of a request.
+/// The most symbols in a request.
 const SYMBOLS_MAX: usize = 200;
 
 /// How many symbols are read from their owners at the same time.
@@ -44,7 +44,8 @@ pub(in super::super) struct QuotesParams {
     symbols: Option<String>,
 }
 
-/// Returns the latest prices of the symbols, which are separated by commas. A symbol that cannot be read has an error of its own.
+/// Returns the latest prices of the symbols, which are separated by commas. A symbol that cannot be read has an error
+/// of its own.
 pub(in super::super) async fn quotes(
     State(state): State<Arc<Node>>,
     client: Result<Client, HttpProblem>,
@@ -116,8 +117,8 @@ fn names(symbol: &Symbol, instrument: Option<&Instrument>) -> [(String, Value); 
     .map(|(name, text)| (name.to_owned(), json!(text)))
 }
 
-/// The prices and figures of a symbol. Its price is the chart's price, to which change and range belong. Only a symbol without a mid
-/// price shows its last trade.
+/// The prices and figures of a symbol. Its price is the chart's price, to which change and range belong. Only a symbol
+/// without a mid price shows its last trade.
 fn values(
     prices: Prices,
     statistics: &LastDay,
@@ -164,7 +165,7 @@ fn volume_of(day: &TradingDay, days: &TradingDays) -> Option<Amount> {
     traded.unwrap_or(*day).volume.or(days.traded.map(|_| Amount::ZERO))
 }
 
-/// Change, range and volume. A symbol without trades has the number of its quotes as its volume.
+/// Change, range and volume. For a symbol without trades, the volume is the number of its quotes.
 fn figures(range: Statistics, previous_close: Option<Decimal>, volume: Option<Amount>) -> [(String, Value); 6] {
     let Statistics { open, high, low, updates, .. } = range;
     let change = Statistics { open: previous_close.unwrap_or(open), ..range };

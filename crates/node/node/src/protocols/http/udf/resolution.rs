@@ -21,7 +21,8 @@ pub(super) fn offered() -> Vec<String> {
     offered
 }
 
-/// The numbers before the unit, for the intervals that have one unit: `["1", "5"]` for the intervals of 1 and 5 seconds.
+/// The numbers before the unit, for the intervals that have one unit: `["1", "5"]` for the intervals of 1 and 5
+/// seconds.
 pub(super) fn multipliers(unit: Unit) -> Vec<String> {
     let names = Interval::ALL.into_iter().map(name);
     let number = |name: String| match (unit, name.strip_suffix('S'), name.strip_suffix('D')) {

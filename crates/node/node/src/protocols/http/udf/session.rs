@@ -19,13 +19,14 @@ pub(super) fn describe(hours: &MarketHours, now: i64, symbol: &mut Value) {
     symbol["timezone"] = json!(hours.chart_time_zone(now).unwrap_or_else(|| hours.time_zone()));
     symbol["session_holidays"] = json!(holidays.join(","));
     symbol["corrections"] = json!(corrections.join(";"));
-    // The library computes the other intervals from these. Then its bars begin with the session, such as at 9:30.
+    // The library computes the other intervals from these. Its bars then begin with the session, such as at 9:30.
     let mut minutes = resolution::multipliers(Unit::Minutes);
     minutes.retain(|minutes| minutes.parse().is_ok_and(|minutes| hours.begins_with_intervals(minutes, now)));
     symbol["intraday_multipliers"] = json!(minutes);
 }
 
-/// The sessions of a week, such as `0930-1600`. Other days than Monday to Friday are listed, with 1 for Sunday: `1700-1600:23456|1000-1200:7`.
+/// The sessions of a week, such as `0930-1600`. Other days than Monday to Friday are listed, with 1 for Sunday:
+/// `1700-1600:23456|1000-1200:7`.
 fn weekly(hours: &MarketHours) -> String {
     let mut groups = Vec::<(String, String)>::new();
     for (sessions, day) in hours.weekly_sessions().iter().zip('1'..='7').filter(|(sessions, _)| !sessions.is_empty()) {

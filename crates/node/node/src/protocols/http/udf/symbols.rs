@@ -40,10 +40,12 @@ const RESULTS_MAX: usize = 500;
 /// The most digits after the point that a chart shows. A number of JavaScript has about as many digits.
 const PLACES_MAX: u8 = 15;
 
-/// A price with this many significant digits, or digits after the point, is the result of floating-point arithmetic: `1.0830412499999998`.
+/// A price with this many significant digits, or digits after the point, is the result of floating-point arithmetic:
+/// `1.0830412499999998`.
 const NOISY_DIGITS: u32 = 15;
 
-/// The significant digits that a chart needs for such a price, and the digits after the point that it keeps in any case.
+/// The significant digits that a chart needs for such a price, and the digits after the point that it keeps in any
+/// case.
 const ROUNDED_DIGITS: u32 = 6;
 const ROUNDED_PLACES_MIN: u32 = 2;
 
@@ -78,7 +80,7 @@ pub(in super::super) async fn symbol(
         return Err(unknown_symbol(&symbol).into());
     }
     let prices: Vec<_> = [&mid, &trades].iter().filter(|it| !it.bars.is_empty()).map(|it| it.price.name()).collect();
-    let default_price = if prices.len() > 1 { price_with_past(&state, &symbol).await } else { None };
+    let default_price = if prices.len() > 1 { price_with_imports(&state, &symbol).await } else { None };
     let is_traded = price
         .or(default_price)
         .map_or(mid.bars.is_empty() && !trades.bars.is_empty(), |price| price == BarPrice::Trade);
@@ -137,8 +139,8 @@ pub(in super::super) async fn symbol(
     Ok(json_answer(body.to_string()))
 }
 
-/// The series whose chart has both the imported past and the live bars, if only one has them.
-async fn price_with_past(state: &Node, symbol: &Symbol) -> Option<BarPrice> {
+/// The series whose chart has both the imported bars and the live bars, if only one has them.
+async fn price_with_imports(state: &Node, symbol: &Symbol) -> Option<BarPrice> {
     let imported = &state.quotes.imported;
     if !imported.has(symbol) {
         return None;
@@ -152,8 +154,7 @@ async fn recent_bars(state: &Node, symbol: &Symbol, price: BarPrice) -> Result<B
         read_history(state, symbol, BarsQuery { interval, from: None, to: None, limit: BARS_READ }, Some(price))
     };
     let hours = read(Interval::Hour).await?;
-    // The owner can be of a version without days.
-    Ok(if hours.bars.is_empty() { read(Interval::Day).await.unwrap_or(hours) } else { hours })
+    if hours.bars.is_empty() { read(Interval::Day).await } else { Ok(hours) }
 }
 
 /// Sets the members that a symbol and the result of a search have in common.
@@ -179,8 +180,8 @@ fn describe_prices(instrument: &Instrument, body: &mut Value) {
     }
 }
 
-/// The digits after the point of the prices of a symbol. Publishers may leave out zeros at the end, so recent bars count too. The mid price of two
-/// prices can have one digit more than they have, which is then a 5.
+/// The digits after the point of the prices of a symbol. Publishers may leave out zeros at the end, so recent bars
+/// count too. The mid price of two prices can have one digit more than they have, which is then a 5.
 fn places(history: &BarHistory, prices: Prices) -> u32 {
     let more = |price| u8::from(history.price == BarPrice::Mid && last_significant_digit(price) == 5);
     let bar_prices = history.bars.iter().flat_map(|bar| [bar.open, bar.high, bar.low, bar.close]);
@@ -199,7 +200,8 @@ fn volume_places(history: &BarHistory) -> u8 {
     history.bars.iter_any().filter_map(|any| places(any.totals?.volume)).max().unwrap_or(0).min(PLACES_MAX)
 }
 
-/// The digits after the point of a price with floating-point noise, after rounding the noise away. `None` for other prices.
+/// The digits after the point of a price with floating-point noise, after rounding the noise away. `None` for other
+/// prices.
 fn rounded_places(price: Decimal) -> Option<u8> {
     let places = u32::from(significant_places(price));
     let mantissa = price.mantissa() / 10_u128.pow(u32::from(price.scale()) - places);

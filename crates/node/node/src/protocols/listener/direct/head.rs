@@ -1,4 +1,5 @@
-//! Recognises plain `POST` requests. A head that differs from the last one only in `Content-Length` is not parsed again.
+//! Recognises plain `POST` requests. A head that differs from the last one only in `Content-Length` is not parsed
+//! again.
 
 use http::{HeaderMap, HeaderName, HeaderValue, header};
 

@@ -51,7 +51,9 @@ impl Sender {
         }
 
         loop {
-            // The list has the turn while it writes an event, so no event waits for another list with old values or the rights of an old token.
+            // The lists of a socket take turns, and a list builds its event only once it has the turn. Otherwise the
+            // event could wait behind another list, and then be sent with old values or under the permissions of an old
+            // token.
             let turn = self.wait(of_socket.sending.lock()).await?;
             let polled =
                 poll_fn(|context| Poll::Ready(self.pace.poll(&mut self.list.lock(), &owner.principal(), context)));

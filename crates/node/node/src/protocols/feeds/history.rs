@@ -1,4 +1,4 @@
-//! The past of a simulated market: the saved prices, and bars for symbols that have none.
+//! Historical data for a simulated market: its saved prices, and invented bars for symbols that have none.
 
 use std::{
     collections::{BTreeSet, VecDeque},
@@ -20,20 +20,21 @@ use crate::Node;
 const READS_MAX: usize = 64;
 
 /// How long the first quotes may wait for the other nodes, and how long for the saved prices after that.
-const FORMATION_TIMEOUT: Duration = Duration::from_secs(5);
+const CLUSTER_START_TIMEOUT: Duration = Duration::from_secs(5);
 const PRICES_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The pause after a store or an owner was not ready.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
-/// The most pauses, which are half a minute together.
+/// With these pauses, the retries last half a minute.
 const RETRIES_MAX: usize = 150;
 
 /// The newest mid prices of those symbols that have one.
 pub(super) async fn last_prices(node: &Node, symbols: Vec<Symbol>) -> Vec<(Symbol, Decimal)> {
     if node.bars.persistence.is_configured() {
-        // A node that never starts must not stop the feed. Owners that still wait for a folder do not answer.
-        let _ = tokio::time::timeout(FORMATION_TIMEOUT, node.formation.completed()).await;
+        // A node that never starts must not stop the feed. Until the timeout, this waits for owners that still expect
+        // the data directory of another node.
+        let _ = tokio::time::timeout(CLUSTER_START_TIMEOUT, node.formation.completed()).await;
     }
     let market = &node.quotes.market;
     let read = |symbol: Symbol| async move {
@@ -48,7 +49,7 @@ pub(super) async fn last_prices(node: &Node, symbols: Vec<Symbol>) -> Vec<(Symbo
     prices.take_until(tokio::time::sleep(PRICES_TIMEOUT)).collect().await
 }
 
-/// Adds the past to each series that has no earlier bars, and brings these bars to the owner of the symbol.
+/// Adds historical bars to each series that has no earlier bars, and brings these bars to the owner of the symbol.
 pub(super) async fn fill(node: &Node, past: SimulatedPast) {
     let past = Arc::new(past);
     let mid = past.symbols().map(|symbol| (symbol.clone(), BarPrice::Mid));
@@ -89,7 +90,8 @@ pub(super) async fn fill(node: &Node, past: SimulatedPast) {
     }
 }
 
-/// Whether a symbol has bars before the minute of this time. `None` while a store or a node that may have some does not answer.
+/// Whether a symbol has bars before the minute of this time. `None` while a store or a node that may have some does not
+/// answer.
 async fn has_bars_before(node: &Node, symbol: &Symbol, price: BarPrice, time: i64) -> Option<bool> {
     let interval = Interval::Minute;
     let to = time - time.rem_euclid(interval.micros());
@@ -106,12 +108,12 @@ async fn add_bars(node: &Node, past: &Arc<SimulatedPast>, symbol: Symbol, price:
     let quotes = Arc::clone(&node.quotes);
     let past = Arc::clone(past);
     let began = Instant::now();
-    // A panic is logged by its hook, and leaves the symbol without a past.
+    // A panic is logged by its hook, and leaves the symbol without historical bars.
     let added = tokio::task::spawn_blocking(move || match price {
         BarPrice::Mid => quotes.bars.add_past(&symbol, &past.bars(&symbol)),
         BarPrice::Trade => quotes.trade_bars.add_past(&symbol, &past.trade_bars(&symbol)),
     });
     let _ = added.await;
-    // Clients get at least half of the time of a core.
+    // Pausing for as long as the work took leaves at least half of a CPU core to clients.
     tokio::time::sleep(began.elapsed()).await;
 }

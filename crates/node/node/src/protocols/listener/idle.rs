@@ -1,5 +1,5 @@
-//! Makes room for new connections by closing idle ones. Load balancers keep idle connections for up to an hour, and these must not keep clients
-//! out.
+//! Makes room for new connections by closing idle ones. Load balancers keep idle connections for up to an hour, and
+//! these must not keep clients out.
 
 use std::{
     collections::BTreeMap,
@@ -17,16 +17,19 @@ use tokio::{
 
 use super::timeouts::ConnectionTimeouts;
 
-/// A connection without a request for this long is idle. Clients that send one request after the other are not disconnected.
+/// A connection without a request for this long is idle. Clients that send one request after the other are not
+/// disconnected.
 const IDLE_MIN: Duration = Duration::from_secs(1);
 
-/// One place in this number is kept free while there are idle connections.
-const PLACES_PER_FREE_ONE: usize = 64;
+/// While there are idle connections, one connection slot out of this many is kept free.
+const SLOTS_PER_FREE_SLOT: usize = 64;
 
-/// The time between two searches through all connections of a port. Within it, the connections that were asked to close disappear.
+/// The time between two searches through all connections of a port. Within it, the connections that were asked to close
+/// disappear.
 const SEARCH_PAUSE: Duration = Duration::from_millis(50);
 
-/// The most connections that may wait for a place at the same time. Each has a file descriptor beyond the limit of connections.
+/// The most connections that may wait for a slot at the same time. Each has a file descriptor beyond the limit of
+/// connections.
 const WAITING_MAX: usize = 64;
 
 /// The HTTP connections of a port.
@@ -74,16 +77,16 @@ impl HttpConnections {
         Listed { connections: Arc::clone(self), key }
     }
 
-    /// Closes idle connections if few places are left. Call it after each new connection.
-    pub(super) fn keep_room(&self, limiter: &ConnectionLimiter, now: Instant) {
-        let free_min = (limiter.open_max() / PLACES_PER_FREE_ONE).max(1);
+    /// Closes idle connections if few slots are left. Call it after each new connection.
+    pub(super) fn keep_free_slots(&self, limiter: &ConnectionLimiter, now: Instant) {
+        let free_min = (limiter.open_max() / SLOTS_PER_FREE_SLOT).max(1);
         if limiter.open() + free_min > limiter.open_max() {
             self.close_idle(free_min, now);
         }
     }
 
-    /// Closes an idle connection to make room for a refused one. The refused one may wait for the place as long as it holds the permit. `None` if
-    /// there is no idle connection, or the reason is another limit.
+    /// Closes an idle connection to make room for a refused one. The refused one may wait for the slot as long as it
+    /// holds the permit. `None` if there is no idle connection, or the reason is another limit.
     pub(super) fn replace_idle(
         &self,
         peer: SocketAddr,
@@ -119,11 +122,11 @@ impl HttpConnections {
         found
     }
 
-    /// Waits for the place of an idle connection that was asked to close.
+    /// Waits for the slot of an idle connection that was asked to close.
     ///
     /// # Errors
-    /// If no place becomes free in time.
-    pub(super) async fn wait_for_room(
+    /// If no slot becomes free in time.
+    pub(super) async fn wait_for_slot(
         &self,
         limiter: &ConnectionLimiter,
         peer: SocketAddr,
@@ -136,7 +139,7 @@ impl HttpConnections {
             tokio::time::sleep(pause).await;
             let now = Instant::now();
             match limiter.admit_connection(peer, now.into_std()) {
-                // Another connection may have taken the place.
+                // Another connection may have taken the slot.
                 Err(exceeded) if attempts < ATTEMPTS && self.close_one(peer, exceeded, now) => {}
                 admitted => return admitted,
             }
@@ -194,7 +197,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn longest_idle_connections_are_closed_when_places_run_short() {
+    async fn longest_idle_connections_are_closed_when_slots_run_short() {
         let (limiter, connections) = (limiter(3, None), Arc::new(HttpConnections::default()));
         let mut open = Vec::new();
         for port in 1..=3 {
@@ -204,10 +207,10 @@ mod tests {
             tokio::time::advance(Duration::from_secs(5)).await;
         }
         let busy = open[0].2.begin_request(false);
-        connections.keep_room(&limiter, Instant::now());
+        connections.keep_free_slots(&limiter, Instant::now());
         assert_eq!(open.iter().map(|(.., timeouts)| timeouts.must_close()).collect::<Vec<_>>(), [false, true, false]);
         drop((open.remove(1), busy));
-        connections.keep_room(&limiter, Instant::now() + SEARCH_PAUSE);
+        connections.keep_free_slots(&limiter, Instant::now() + SEARCH_PAUSE);
         assert!(open.iter().all(|(.., timeouts)| !timeouts.must_close()), "one place is free");
     }
 
@@ -230,7 +233,7 @@ mod tests {
             first_timeouts.close_asked().await;
             drop(first_permit);
         };
-        let (admitted, ()) = tokio::join!(connections.wait_for_room(&limiter, second), closing);
+        let (admitted, ()) = tokio::join!(connections.wait_for_slot(&limiter, second), closing);
         assert!(admitted.is_ok());
         drop((listed, other_permit));
     }
