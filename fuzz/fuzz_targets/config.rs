@@ -15,7 +15,7 @@ fuzz_target!(|data: &[u8]| {
     if few % 16 != 0 && text.parse::<toml::Table>().is_err() {
         return;
     }
-    match Config::parse("fuzz.toml", text) {
+    match Config::parse("fuzz.toml", text, tickwire_server::EXTENSIONS) {
         Ok(config) if few % 4 == 0 => check_rendered(&config),
         Ok(_) => {}
         Err(errors) => {
@@ -33,7 +33,7 @@ fuzz_target!(|data: &[u8]| {
 
 fn check_rendered(config: &Config) {
     let printed = config.to_toml();
-    let again = match Config::parse("printed.toml", &printed) {
+    let again = match Config::parse("printed.toml", &printed, tickwire_server::EXTENSIONS) {
         Ok(again) => again,
         Err(errors) => {
             // Secrets are masked in the output, so they are missing when it is read again. The only errors allowed are those for such keys.

@@ -9,7 +9,8 @@
 use std::path::Path;
 
 use tickwire_config::{Config, Sources};
-use tickwire_server::{App, telemetry};
+use tickwire_runtime::telemetry;
+use tickwire_server::App;
 use tickwire_store::testing;
 use tokio_postgres::NoTls;
 
@@ -30,7 +31,8 @@ async fn main() {
     let needs_next = only.as_ref().is_some_and(|set| set.ends_with("=4"));
     let (oldest_reader, oldest_version) = if needs_next { (4, "99.0.0") } else { (1, "0.3.0") };
     let versions = Versions { oldest_reader, oldest_version };
-    let config = Config::load(Sources { sets: sets.clone(), ..Sources::default() }).unwrap();
+    let config =
+        Config::load(Sources { sets: sets.clone(), ..Sources::default() }, tickwire_server::EXTENSIONS).unwrap();
     if only.is_none() {
         telemetry::init(&config.log, false).unwrap();
         // This version creates the store if it is missing.

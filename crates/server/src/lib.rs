@@ -9,16 +9,5 @@ mod tests;
 
 #[cfg(feature = "testing")]
 pub use app::testing;
-pub use app::{Addresses, App, BuildError, is_damaged_row};
-pub use tickwire_config::{certificates::IdentityError, network::Network};
-pub use tickwire_node::protocols::listener::BindError;
-pub use tickwire_runtime::{
-    layout::Layout,
-    lifecycle::{Failed, Stop},
-    part_settings::raise_open_files,
-    telemetry,
-};
-pub use tickwire_storage::stored_data::{
-    ExportSummary, StoredData, StoredDataError, check_export_syntax, verify_export,
-};
-pub use tickwire_store::StoreError;
+pub use app::{Addresses, App, BuildError, EXTENSIONS, is_damaged_row};
+pub use tickwire_runtime::lifecycle::{Failed, Stop};

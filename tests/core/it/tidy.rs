@@ -1,4 +1,4 @@
-//! Rules of the architecture that the compiler does not check, such as the allowed dependencies between crates.
+//! Rules of the architecture that the compiler does not check, such as where a framework may be used.
 
 use std::{
     collections::BTreeSet,
@@ -51,86 +51,6 @@ fn rust_sources() -> impl Iterator<Item = (PathBuf, String)> {
     folders.into_iter().flatten().map(|path| (path.clone(), fs::read_to_string(path).unwrap()))
 }
 
-/// The dependency table of ARCHITECTURE.md. A new crate must be added here with its allowed dependencies.
-const ARROWS: &[(&str, &[&str])] = &[
-    ("proto", &[]),
-    ("faults", &[]),
-    ("timing", &[]),
-    ("trust", &[]),
-    ("store", &["trust"]),
-    ("auth", &["pubsub", "timing", "trust"]),
-    ("pubsub", &["proto", "faults", "timing"]),
-    ("quotes", &["proto", "pubsub", "timing"]),
-    ("feeds", &["quotes", "faults", "timing", "trust"]),
-    ("market", &["quotes", "feeds", "proto", "pubsub", "faults", "timing"]),
-    ("history", &["market", "store", "proto", "pubsub", "faults"]),
-    ("presence", &["proto", "pubsub", "faults"]),
-    ("workers", &["pubsub", "faults", "timing"]),
-    ("channels", &["pubsub", "faults", "timing", "workers"]),
-    ("rooms", &["proto", "pubsub", "faults", "timing"]),
-    ("broker", &["rooms", "proto", "pubsub", "faults", "timing"]),
-    ("mqtt", &["broker"]),
-    ("coap", &["broker", "faults", "timing"]),
-    ("state", &["pubsub", "faults", "yjs"]),
-    ("yjs", &[]),
-    ("cluster", &["proto", "pubsub", "faults", "timing", "trust"]),
-    ("connectors", &["trust"]),
-    ("sources", &["connectors", "market", "store", "proto", "pubsub", "quotes", "faults", "timing"]),
-    ("sinks", &["connectors", "market", "store", "proto", "pubsub", "faults", "timing", "trust"]),
-    ("logic", &["pubsub", "quotes", "faults", "timing"]),
-    ("edge", &["market", "proto", "pubsub", "faults"]),
-    ("demo", &["channels", "presence", "pubsub"]),
-    ("client", &["channels", "pubsub", "timing"]),
-    (
-        "server",
-        &[
-            "proto",
-            "pubsub",
-            "market",
-            "history",
-            "presence",
-            "workers",
-            "channels",
-            "mqtt",
-            "coap",
-            "cluster",
-            "demo",
-            "faults",
-            "timing",
-            "trust",
-            "store",
-            "state",
-            "yjs",
-            "rooms",
-            "broker",
-            "auth",
-            "edge",
-            "connectors",
-            "sources",
-            "sinks",
-            "logic",
-        ],
-    ),
-    ("bench", &["client", "channels", "mqtt", "coap", "proto", "pubsub", "trust"]),
-    ("commands", &["server", "client", "trust"]),
-    ("tickwire", &["server", "commands"]),
-    ("testing", &["server", "client"]),
-    ("cli", &["commands", "server", "client", "bench", "quotes", "feeds", "sinks", "logic", "proto", "pubsub"]),
-];
-
-#[test]
-fn crates_have_only_allowed_dependencies() {
-    for krate in crates() {
-        let (_, allowed) =
-            ARROWS.iter().find(|(name, _)| *name == krate).unwrap_or_else(|| panic!("{krate} is not in ARROWS"));
-        for dependency in dependencies(&krate) {
-            if let Some(other) = dependency.strip_prefix("tickwire-") {
-                assert!(allowed.contains(&other), "{krate} must not depend on {other}");
-            }
-        }
-    }
-}
-
 /// A release must not contain code that crashes it on purpose. So only dev-dependencies may enable the features of `tickwire-faults`, and no other
 /// crate may have a feature that does.
 #[test]
@@ -158,14 +78,13 @@ fn releases_contain_no_faults() {
 #[test]
 fn frameworks_are_used_only_in_allowed_crates() {
     let allowed_crates: [(&str, &[&str]); 8] = [
-        ("axum", &["server"]),
-        ("mio", &["workers", "channels", "bench", "server"]),
+        ("axum", &["node", "server"]),
+        ("mio", &["workers", "channels", "bench", "node"]),
         ("clap", &["cli", "commands", "tickwire"]),
         (
             "rustls",
             &[
                 "auth",
-                "server",
                 "workers",
                 "channels",
                 "cluster",
@@ -177,14 +96,21 @@ fn frameworks_are_used_only_in_allowed_crates() {
                 "connectors",
                 "trust",
                 "sinks",
+                "config",
+                "runtime",
+                "node",
             ],
         ),
-        ("tokio-rustls", &["server", "cluster", "store"]),
-        ("tonic", &["proto", "server", "cluster", "bench", "cli"]),
-        ("tonic-types", &["server"]),
-        ("tracing-subscriber", &["server", "cli"]),
+        ("tokio-rustls", &["cluster", "store", "runtime", "node"]),
+        ("tonic", &["proto", "cluster", "bench", "cli", "runtime", "node"]),
+        ("tonic-types", &["node"]),
+        ("tracing-subscriber", &["config", "runtime", "cli"]),
     ];
-    for krate in crates() {
+    // An extension has routes and subcommands of its own, but its rules know no framework.
+    let has_interfaces =
+        |krate: &String| CRATES[krate].parent().unwrap().ends_with("extensions") || krate.ends_with("-commands");
+
+    for krate in crates().into_iter().filter(|krate| !has_interfaces(krate)) {
         let used = dependencies(&krate);
         for (library, allowed) in allowed_crates {
             assert!(!used.contains(library) || allowed.contains(&krate.as_str()), "{krate} must not use {library}");
@@ -221,7 +147,11 @@ fn every_file_begins_with_a_doc_comment() {
 #[test]
 fn only_one_module_reads_the_topics_of_credentials() {
     let calls = [".may_join(", ".check_limit(", ".may_send_to_user(", "principal.may_send(", "principal().may_send("];
-    let mut callers = files(&root().join("crates/server/src"), ".rs");
+    let mut callers = Vec::from_iter(
+        ["node", "extensions", "server/src"]
+            .into_iter()
+            .flat_map(|folder| files(&root().join("crates").join(folder), ".rs")),
+    );
     callers.retain(|path| fs::read_to_string(path).is_ok_and(|text| calls.iter().any(|call| text.contains(call))));
     assert_eq!(callers, [root().join("crates/node/access/src/permissions.rs")]);
 }

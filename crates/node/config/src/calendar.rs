@@ -5,11 +5,9 @@ use std::{io::Read as _, path::Path};
 use flate2::read::MultiGzDecoder;
 use tickwire_auth::files::{read_file_of, unreadable};
 use tickwire_market::calendar::{Calendar, CalendarError};
+use tickwire_trust::decode_text;
 
-use super::{
-    file::FENCE_HINT,
-    layers::{BYTE_ORDER_MARK, decode_text},
-};
+use super::file::FENCE_HINT;
 
 /// LEAN's calendar of more than 500 markets and symbols has 4 MB. A larger file is probably a mistake.
 const CALENDAR_BYTES_MAX: u64 = 64 << 20;
@@ -19,7 +17,7 @@ const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 /// Reads a file, which can be compressed with gzip. The error message and the warning are meant to follow the name of a setting.
 pub(super) fn read_calendar(path: &Path, extended_hours: bool, warn: impl FnOnce(String)) -> Result<Calendar, String> {
     let text = read_text(path)?;
-    let text = text.trim_start_matches(BYTE_ORDER_MARK);
+    let text = text.as_str();
     let calendar = Calendar::parse(text, extended_hours).map_err(|CalendarError { line, column, message }| {
         format!("{}:{line}:{column}: {message}{}", path.display(), hint(text, line))
     })?;
@@ -43,7 +41,7 @@ fn read_text(path: &Path) -> Result<String, String> {
             ));
         }
     }
-    decode_text(bytes).map_err(|error| unreadable(path, &error))
+    decode_text(&bytes).map_err(|error| unreadable(path, &error))
 }
 
 /// Names a usual cause of an error in a line, counted from 1. Empty if there is none.

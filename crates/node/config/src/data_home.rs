@@ -53,7 +53,7 @@ impl DataHome {
 
         let name = match http.port() {
             0 => format!("node-{node}"),
-            port if is_this_machine(http.ip()) => format!("port-{port}"),
+            port if is_usual_address(http.ip()) => format!("port-{port}"),
             port => format!("port-{port}-{}", http.ip()),
         };
         parent.join(name.replace(['/', ':'], "-"))
@@ -61,7 +61,7 @@ impl DataHome {
 }
 
 /// A node keeps its directory when it is opened to the network.
-fn is_this_machine(ip: IpAddr) -> bool {
+fn is_usual_address(ip: IpAddr) -> bool {
     ip.is_unspecified() || ip == Ipv4Addr::LOCALHOST || ip == Ipv6Addr::LOCALHOST
 }
 
@@ -91,7 +91,7 @@ mod tests {
         let directory = |feeds: &str| {
             let env = vec![("STATE_DIRECTORY".to_owned(), "/state".to_owned())];
             let sources = Sources { env, sets: vec![format!("feed=[{feeds}]")], ..Sources::default() };
-            Config::load(sources).unwrap().store.directory().unwrap().to_owned()
+            Config::load(sources, &[]).unwrap().store.directory().unwrap().to_owned()
         };
 
         assert_eq!(directory("{kind='simulated'}"), Path::new("/state/demo"));

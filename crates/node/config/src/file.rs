@@ -7,13 +7,12 @@ use toml::de::{DeTable, DeValue};
 use super::{
     PROBLEMS_MAX,
     flow::DEPTH_MAX,
-    layers::{BYTE_ORDER_MARK, Item, TreeNode, excerpt},
+    layers::{Item, TreeNode, excerpt},
     problem::{Origin, Problem},
 };
 
 /// Parses the text of a file. Reports the syntax errors, and returns the parts that are valid.
 pub(super) fn parse_file(name: &str, text: &str, problems: &mut Vec<Problem>) -> TreeNode {
-    let text = text.trim_start_matches(BYTE_ORDER_MARK);
     // TOML knows no line ends of this kind. Some old editors write them.
     let has_returns_only = text.contains('\r') && !text.contains('\n');
     let text: &str = if has_returns_only { &text.replace('\r', "\n") } else { text };

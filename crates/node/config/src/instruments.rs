@@ -20,7 +20,7 @@ pub(super) fn read_instruments(path: &Path, columns: &InstrumentColumns) -> Resu
         ReadError::Io(error) => unreadable(path, &error),
         error => format!("cannot read {}: {error}", path.display()),
     })?;
-    InstrumentsFile::parse_with(&text, columns).map_err(|error| format!("{}:{error}", path.display()))
+    InstrumentsFile::parse(&text, columns).map_err(|error| format!("{}:{error}", path.display()))
 }
 
 /// The warnings about a file. There are none if all its columns and rows were taken as they are.

@@ -2,8 +2,7 @@
 
 use std::{borrow::Cow, collections::HashMap, path::Path};
 
-use tickwire_auth::files::{read_file_of, unreadable};
-use tickwire_market::text::to_utf8;
+use tickwire_auth::files::{FileError, read_text_file};
 
 use super::{flow, problem::Origin};
 
@@ -13,7 +12,7 @@ const SECRET_FILE_BYTES_MAX: u64 = 256 * 1024;
 /// The characters that end a line. Editors, `echo` and Windows leave them at the end of a value.
 pub(super) const LINE_ENDS: [char; 2] = ['\n', '\r'];
 
-/// Editors on Windows write it at the beginning of a file.
+/// Docker and Kubernetes copy it from the beginning of a file into the name or the value of a variable.
 pub(super) const BYTE_ORDER_MARK: char = '\u{feff}';
 
 /// A value without the byte order mark at its beginning and the line ends at its end.
@@ -23,12 +22,12 @@ pub(super) fn without_line_end(text: &str) -> &str {
 
 /// A value with its source.
 #[derive(Clone, Debug)]
-pub(crate) struct TreeNode {
+pub struct TreeNode {
     pub(super) origin: Origin,
     /// The position of the key, which is reported if the key is unknown.
     pub(super) key_origin: Origin,
-    pub(super) item: Item,
-    /// The text that version 0.2.0 took, if it was another one: with a newline at the end, or with quotes. Only secrets need it.
+    pub item: Item,
+    /// The text with the newline or the quotes that were around it, if there were any. Only secrets need it.
     pub(super) released_text: Option<String>,
     /// The file from which a variable has read the value.
     pub(super) file: Option<String>,
@@ -36,7 +35,7 @@ pub(crate) struct TreeNode {
 
 /// The types of TOML and JSON, and unparsed text.
 #[derive(Clone, Debug)]
-pub(crate) enum Item {
+pub enum Item {
     /// A string.
     Text(String),
     /// Text from the environment or `--set`. The reader of the key parses it as the type that it expects.
@@ -70,18 +69,18 @@ impl TreeNode {
     }
 
     /// The value of a key, if this is a table.
-    pub(super) fn get(&self, key: &str) -> Option<&Self> {
+    pub fn get(&self, key: &str) -> Option<&Self> {
         let Item::Table(entries) = &self.item else { return None };
         entries.iter().find(|(name, _)| name == key).map(|(_, value)| value)
     }
 
     /// Whether the value is this word, such as `auto`. Capital letters do not matter.
-    pub(super) fn is_word(&self, word: &str) -> bool {
+    pub fn is_word(&self, word: &str) -> bool {
         matches!(&self.item, Item::Text(text) | Item::Raw(text) if text.trim().eq_ignore_ascii_case(word))
     }
 
     /// Describes the value in an error message: short values in full, lists and tables by their type.
-    pub(super) fn describe(&self) -> String {
+    pub fn describe(&self) -> String {
         match &self.item {
             Item::Text(text) | Item::Raw(text) if text.chars().count() <= 80 => format!("{text:?}"),
             Item::Text(text) | Item::Raw(text) => {
@@ -143,19 +142,12 @@ pub(super) fn at_path(path: &[String], leaf: TreeNode) -> TreeNode {
 }
 
 /// Reads a secret from a file, without the newline that editors and `echo` add at the end.
-pub(super) fn read_secret(path: &str) -> Result<String, String> {
-    let path = Path::new(path);
-    let bytes = read_file_of(path, SECRET_FILE_BYTES_MAX, "a file with a secret")?;
-    let text = decode_text(bytes).map_err(|error| unreadable(path, &error))?;
-    Ok(text.trim_end_matches(['\n', '\r']).to_owned())
+pub fn read_secret(path: &str) -> Result<String, String> {
+    Ok(read_secret_file(Path::new(path))?)
 }
 
-/// Decodes the text of a file: UTF-8, or UTF-16, which PowerShell and older editors on Windows write.
-pub(super) fn decode_text(bytes: Vec<u8>) -> std::io::Result<String> {
-    let invalid = |_| std::io::Error::from(std::io::ErrorKind::InvalidData);
-    match String::from_utf8(bytes) {
-        Ok(text) if !text.contains('\0') => Ok(text),
-        Ok(text) => String::from_utf8(to_utf8(text.as_bytes()).into_owned()).map_err(invalid),
-        Err(error) => String::from_utf8(to_utf8(error.as_bytes()).into_owned()).map_err(invalid),
-    }
+/// The same, with an error that tells whether the file or the machine is at fault.
+pub(super) fn read_secret_file(path: &Path) -> Result<String, FileError> {
+    let text = read_text_file(path, SECRET_FILE_BYTES_MAX, "a file with a secret")?;
+    Ok(text.trim_end_matches(LINE_ENDS).to_owned())
 }

@@ -87,7 +87,7 @@ pub(super) fn from_env(
         if let Some((_, other)) = set.iter().find(|(earlier, _)| *earlier == path) {
             let message = format!("is also set by {other}; remove one of the two");
             let problem = Problem { key: path.join("."), origin, message };
-            // Version 0.2.0 ignored names in small letters.
+            // Some tools set each variable in both letter cases.
             if variable.is_canonical() {
                 problems.push(problem)
             } else {
@@ -167,16 +167,16 @@ pub(super) fn raw_value(text: &str, origin: &Origin) -> TreeNode {
     }
 }
 
-/// Reads a text without the newline that `echo` leaves at its end, and without the quotes that some readers of env files keep. Version 0.2.0 removed
-/// only quotes of valid TOML. The text that it took is kept for secrets.
+/// Reads a text without the newline that `echo` leaves at its end, and without the quotes that some readers of env
+/// files keep.
 fn plain_value(text: &str, origin: &Origin) -> TreeNode {
     let trimmed = text.trim();
     let quoted = if trimmed.starts_with(['"', '\'']) { toml_item(trimmed, origin) } else { None };
-    let (released, plain) = match &quoted {
+    let (verbatim, plain) = match &quoted {
         Some(Item::Text(inner)) => (inner.as_str(), without_line_end(inner)),
         _ => (text, without_quotes(without_line_end(text))),
     };
-    let released_text = (plain != released).then(|| released.to_owned());
+    let released_text = (plain != verbatim).then(|| verbatim.to_owned());
     TreeNode { released_text, ..TreeNode::new(origin.clone(), Item::Raw(plain.to_owned())) }
 }
 

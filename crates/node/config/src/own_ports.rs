@@ -1,4 +1,4 @@
-//! The addresses of the ports of own code.
+//! The addresses of custom listeners.
 
 use std::net::SocketAddr;
 

@@ -6,30 +6,22 @@ mod bars;
 mod books;
 mod built_in;
 mod channel;
-mod client_tls;
+pub(crate) mod client_tls;
 mod cluster;
-mod coap;
-mod connection;
 mod delay;
-mod edge;
+pub(crate) mod edge_key;
 mod feed;
 mod limits;
 mod listen;
-mod logic;
 mod market;
 pub(super) mod mounted;
-mod mqtt;
 mod sessions;
-mod sink;
 mod socket;
-mod source;
-mod store;
-mod tick_log;
+pub(crate) mod store;
 mod upgrade;
 
 use std::{collections::BTreeMap, net::SocketAddr, num::NonZeroU32, sync::Arc, time::Duration};
 
-use tickwire_market::Instruments;
 use tickwire_presence::PresenceConfig;
 use tracing_subscriber::EnvFilter;
 
@@ -38,216 +30,188 @@ pub(super) use self::{
     auth::has_token_keys,
     upgrade::{EDITION, Removed},
 };
-use super::{Config, Settings, data_home::DataHome, layers::TreeNode, reader::Section, sections::*, values::Setting};
+use self::{
+    channel::{Channels, Gateways},
+    mounted::KeptSections,
+};
+use super::{Config, Host, data_home::DataHome, layers::TreeNode, reader::Section, sections::*, values::Setting};
 
-/// The sections of the file. An environment variable can set one of them as a whole, for example `TICKWIRE_FEED`.
-pub(super) const SECTIONS: [&str; 31] = [
-    EDITION, "node", "listen", "cluster", "edge", "auth", "limits", "sessions", "drain", "balance", "demo", "examples",
-    "socket", "channel", "presence", "feed", "market", "trades", "books", "topics", "mqtt", "coap", "store",
-    "tick_log", "sink", "bars", "logic", "runtime", "log", "otel", "app",
+/// The tables of the core. An environment variable can set one of them as a whole, for example `TICKWIRE_FEED`.
+pub(super) const SECTIONS: &[&str] = &[
+    EDITION, "node", "listen", "cluster", "auth", "limits", "sessions", "drain", "balance", "demo", "examples",
+    "socket", "channel", "presence", "feed", "market", "trades", "books", "topics", "store", "bars", "runtime", "log",
+    "otel", "app",
 ];
 
-const HOUR: Duration = Duration::from_secs(3600);
-const DAY: Duration = Duration::from_secs(24 * 3600);
+pub const HOUR: Duration = Duration::from_secs(3600);
+pub const DAY: Duration = Duration::from_secs(24 * 3600);
 
-fn secs(seconds: u64) -> Duration {
+pub fn secs(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
 }
 
-fn millis(millis: u64) -> Duration {
+pub fn millis(millis: u64) -> Duration {
     Duration::from_millis(millis)
 }
 
-/// What the defaults depend on, besides other settings.
-#[derive(Debug, Default)]
-pub(super) struct Host {
-    pub(super) data_home: Option<DataHome>,
-    /// Whether the program identifies clients itself.
-    pub(super) has_connect_hook: bool,
-}
-
-/// Reads all settings, in the order in which they depend on each other. `root` has the sources, or the entries for [`Settings::of`].
-pub(super) fn config(root: &Section<'_>, mut warnings: Vec<String>, host: &Host) -> (Config, Settings) {
+/// Reads all settings, in the order in which they depend on each other.
+pub(super) fn config(
+    root: &Section<'_>,
+    mut warnings: Vec<String>,
+    host: &Host<'_>,
+    data_home: Option<&DataHome>,
+) -> Config {
     let has_edition = upgrade::has_edition(root);
-    let (listen, ports) = root.fixed_section("listen", listen::listen);
-    let cluster =
-        root.field(|it| &it.cluster, |root| root.fixed_section("cluster", |s| cluster::cluster(s, listen.mesh)));
+    let listen = root.fixed_section("listen", listen::listen);
+    let cluster = root.fixed_section("cluster", |s| cluster::cluster(s, listen.mesh));
     let in_cluster = cluster.discovery.is_some();
-    let node = root.field(|it| &it.node, |root| root.fixed_section("node", |s| node(s, listen.mesh, in_cluster)));
-    let has_delays = ["delay", "exchange_delay"].iter().any(|key| root.has_within("market", key));
-    let (auth, rights) = root.section("auth", |s| auth::auth(s, has_delays || host.has_connect_hook));
+    let node = root.fixed_section("node", |s| node(s, listen.mesh, in_cluster));
+    let is_edge = root.has("edge");
+    let has_mqtt_sockets = root.peek_within("mqtt", "websocket").is_some_and(|node| bool::read(&node) == Ok(true));
+
+    let has_delays = ["delay", "exchange_delay"].iter().any(|key| root.peek_within("market", key).is_some());
+    let is_restricted = has_delays || host.has_connect_hook;
+    let was_closed = host.running.is_some_and(|running| !running.auth.anonymous.read);
+    let (auth, details) = root.section("auth", |s| auth::auth(s, is_restricted, was_closed));
+    warnings.extend(security_warnings(&auth, &listen, is_edge));
+    warnings.extend(listen.coaps.and_then(|_| auth::dtls_warning(&auth, &details)));
+
     let (limits, memory) = root.section("limits", limits::limits);
-    let drain = root.field(|it| &it.drain, |root| root.section("drain", |s| drain(s, in_cluster)));
-    let balance = root.section("balance", balance::balance);
-    let demo = root.field(|it| &it.demo, |root| DemoConfig { enabled: root.section("demo", is_enabled) });
-    let examples =
-        root.field(|it| &it.examples, |root| ExamplesConfig { enabled: root.section("examples", is_enabled) });
-    let mut sockets = root.field(|it| &it.sockets, |root| socket::sockets(root, listen.http));
+    let examples = ExamplesConfig { enabled: root.section("examples", is_enabled) };
+    let mut sockets = socket::sockets(root, listen.http);
     if let Some(first) = sockets.first_mut().filter(|_| examples.enabled) {
         // The text editor among the examples connects there.
         first.y_websocket.get_or_insert_with(|| "/yjs".to_owned());
     }
-    let (mqtt, overruns_slow_clients) = root.fixed_section("mqtt", mqtt::mqtt);
-    let coap = root.fixed_section("coap", |s| coap::coap(s, &ports, &mqtt));
-    let gateways = channel::Gateways {
-        has_mqtt: listen.mqtt.or(listen.mqtts).is_some() || mqtt.websocket,
-        has_coap: coap.is_some(),
-        has_own_ports: !ports.own.is_empty(),
-        has_site_messages: rights.site_keys.values().any(|key| !key.publish.is_empty()),
-    };
-    let example_channels = if examples.enabled { built_in::example_channels() } else { Vec::new() };
-    let is_edge = root.has("edge");
-    let edge = root.fixed_section("edge", |s| is_edge.then(|| edge::edge(s, gateways.has_devices())));
-    let (books, books_join) = root.section("books", |s| books::books(s, auth.anonymous));
-    let built_in = root.section("topics", built_in::groups);
-    let channels = channel::channels(root, auth.anonymous, gateways, built_in);
-    let presence = root.field(|it| &it.presence, |root| root.fixed_section("presence", presence));
+
     let (instruments, (attract_max, delays, field_names, market, delivery)) = root.section("market", |s| {
         let fixed = s.until_restart(|s| {
-            (
-                market::attract_max(s),
-                delay::delays(s),
-                market::field_names(s),
-                s.field(|it| &it.market, market::market),
-                s.field(|it| &it.delivery, market::delivery),
-            )
+            (market::attract_max(s), delay::delays(s), market::field_names(s), market::market(s), market::delivery(s))
         });
         (market::instruments(s), fixed)
     });
-    let trades = root.fixed_section("trades", market::trades);
-    let data_home = host.data_home.as_ref().filter(|_| !is_edge);
-    let data_directory = root.field(
-        |it| &it.data_directory,
-        |root| {
-            let directory = data_home?.directory_of(listen.http, &node.id);
-            // Invented prices must not become the history of the real ones that this port serves on another day.
-            Some(if store::has_only_invented_feeds(root) { directory.join("demo") } else { directory })
-        },
-    );
-    let store =
-        root.field(|it| &it.store, |root| root.fixed_section("store", |s| store::store(s, data_directory.clone())));
-    let tick_log = root.fixed_section("tick_log", tick_log::tick_log);
-    let sessions = root.section("sessions", |s| sessions::sessions(s, tick_log.as_ref()));
-    let sinks = sink::sinks(root, tick_log.is_some(), &sessions);
+    // A reload can add a feed, which must fit the fields that the market has.
+    let field_names = host.running.map_or(field_names, |running| running.field_names.clone());
+    let feeds = feed::feeds(root, &field_names, host.extensions);
+    let (books, books_join) = root.section("books", |s| books::books(s, auth.anonymous));
     let (bars, bar_prices) = root.fixed_section("bars", |s| bars::bars(s, instruments.as_ref(), &delays, is_edge));
-    let logic = root.fixed_section("logic", |s| logic::logic(s, limits.outbox_bytes));
-    let (runtime, app_threads, app_request_timeout) = root.fixed_section("runtime", runtime);
-    let surroundings = source::Surroundings::new(tick_log.as_ref(), &sinks, &field_names);
-    let feeds = feed::feeds(root, surroundings.with_store(store.place.as_ref(), data_directory.as_deref()));
-    let log = root.field(|it| &it.log, |root| root.section("log", log));
+
+    let data_directory = data_home.filter(|_| !is_edge).map(|home| {
+        let directory = home.directory_of(listen.http, &node.id);
+        // Invented prices must not become the history of the real ones that this port serves on another day.
+        if store::has_only_invented_feeds(root) { directory.join("demo") } else { directory }
+    });
     let (otel, otel_tls) = root.fixed_section("otel", |s| {
-        let otel = s.field(|it| &it.otel, otel);
+        let otel = otel(s);
         let tls = client_tls::for_https(s, "endpoint", &otel.endpoint);
         (otel, tls)
     });
-    warnings.extend(security_warnings(&auth, &listen, is_edge));
-    warnings.extend(ports.coaps.and_then(|_| auth::dtls_warning(&auth, &rights)));
-    let entries = Vec::new();
-    let config = Config {
+
+    let mut config = Config {
+        has_mqtt: listen.mqtt.or(listen.mqtts).is_some() || has_mqtt_sockets,
         node,
         listen,
         cluster,
+        is_edge,
         auth,
+        site_keys: details.site_keys,
+        reader_keys: details.reader_keys,
+        psk_encodings: details.psk_encodings,
+        jwks_tls: details.jwks_tls,
+        rights_script: details.script,
+        licence_claims: details.licence_claims,
+        rsa_algorithms: details.rsa_algorithms,
+        is_anonymous_write_set: details.is_anonymous_write_set,
+        sessions: root.section("sessions", sessions::sessions),
         limits,
-        drain,
-        demo,
-        examples,
-        sockets,
-        channels: [example_channels, channels.rules.clone()].concat(),
-        presence,
-        feeds: feeds.local,
-        market,
-        delivery,
-        mqtt,
-        store,
-        data_directory,
-        bars,
-        runtime,
-        log,
-        otel,
-        warnings,
-        defects: Vec::new(),
-        entries,
-    };
-    let settings = Settings {
-        own_ports: ports.own,
-        coap,
-        edge,
-        site_keys: rights.site_keys,
-        psk_encodings: rights.psk_encodings,
-        jwks_tls: rights.jwks_tls,
-        otel_tls,
-        rights_script: rights.script,
-        licence_claims: rights.licence_claims,
-        reader_keys: rights.reader_keys,
-        rsa_algorithms: rights.rsa_algorithms,
-        is_anonymous_write_set: rights.is_anonymous_write_set,
         room_bounds: memory.rooms,
         memory_limit: memory.process_bytes,
-        balance,
-        own_channels: channels.own.clone(),
-        channel_guards: channels.guards.clone(),
-        has_channel_entries: channels.has_entries,
-        sources: feeds.sources,
+        drain: root.section("drain", |s| drain(s, in_cluster)),
+        balance: root.section("balance", balance::balance),
+        demo: DemoConfig { enabled: root.section("demo", is_enabled) },
+        examples,
+        sockets,
+        channels: Vec::new(),
+        own_channels: Vec::new(),
+        channel_guards: BTreeMap::new(),
+        has_channel_entries: false,
+        presence: root.fixed_section("presence", presence),
+        feeds: feeds.local,
         feed_books: feeds.books,
-        live_settings: feeds.live,
-        live_options: BTreeMap::new(),
-        venue_settings: feeds.venues,
-        venues: BTreeMap::new(),
+        venues: feeds.venues,
+        market,
+        delivery,
         attract_max,
         delays,
         field_names,
-        instrument_columns: instruments.as_ref().map(|it| it.columns.clone()).unwrap_or_default(),
         instruments_file: instruments.as_ref().map(|instruments| instruments.path.clone()),
-        instruments: Arc::default(),
-        trades,
+        instruments: Arc::new(instruments.map(|instruments| instruments.file.instruments).unwrap_or_default()),
+        trades: root.fixed_section("trades", market::trades),
         books,
         books_join,
-        overruns_slow_clients,
-        tick_log,
-        sessions,
-        sinks,
+        bars,
         bar_prices,
-        logic,
-        app_threads,
-        app_request_timeout,
+        store: root.fixed_section("store", |s| store::store(s, data_directory.clone())),
+        data_directory,
+        runtime: root.fixed_section("runtime", runtime),
+        log: root.section("log", log),
+        otel,
+        otel_tls,
+        warnings,
+        defects: Vec::new(),
+        entries: Vec::new(),
+        extensions: Vec::new(),
+        kept_sections: KeptSections::of(root),
     };
-    let listed = instruments.map(|instruments| instruments.file.instruments).unwrap_or_default();
-    root.on_load(|| check_sections(root, &config, &settings, &listed));
+    let channels = set_channel_rules(root, &mut config);
+
+    check_sections(root, &config);
+    config.extensions = host.extensions.iter().map(|extension| (extension.read)(root, &config, host.running)).collect();
+    root.report_unknown();
     // A rule with a mistake is left out, so it would look like a missing one.
     if !has_edition && !root.has_problems() {
-        root.on_load(|| upgrade::refuse_new_grants(root, &channels, &settings));
+        upgrade::refuse_new_grants(root, &channels, &config);
     }
-    (config, settings)
+    config
+}
+
+/// Reads the channel rules, whose defaults depend on the listeners and on `[auth]`.
+fn set_channel_rules(root: &Section<'_>, config: &mut Config) -> Channels {
+    let gateways = Gateways {
+        has_mqtt: config.has_mqtt,
+        has_coap: config.listen.coap.or(config.listen.coaps).is_some(),
+        has_own_ports: !config.listen.custom.is_empty(),
+        has_site_messages: config.site_keys.values().any(|key| !key.publish.is_empty()),
+    };
+    let built_in = root.section("topics", built_in::groups);
+    let channels = channel::channels(root, config.auth.anonymous, gateways, built_in);
+    let examples = if config.examples.enabled { built_in::example_channels() } else { Vec::new() };
+
+    config.channels = [examples, channels.rules.clone()].concat();
+    config.own_channels.clone_from(&channels.custom);
+    config.channel_guards.clone_from(&channels.guards);
+    config.has_channel_entries = channels.has_operator_rules;
+    channels
 }
 
 /// Reports sections that contradict each other.
-fn check_sections(root: &Section<'_>, config: &Config, settings: &Settings, instruments: &Instruments) {
-    if config.demo.enabled && logic::has_guards(settings) {
-        root.problem(
-            "demo.enabled",
-            "lets everybody broadcast on every topic, past the guards; remove it, or the settings `logic`",
-        );
-    }
+fn check_sections(root: &Section<'_>, config: &Config) {
     for (key, is_enabled) in [("examples.enabled", config.examples.enabled), ("demo.enabled", config.demo.enabled)] {
         if is_enabled && !config.auth.anonymous.read {
             root.warn(key, "opens its topics to clients without a token, although auth.anonymous.read is false");
         }
     }
-    if settings.licence_claims.entitlements.is_some() && settings.instruments_file.is_none() {
+    if config.licence_claims.entitlements.is_some() && config.instruments_file.is_none() {
         root.warn(
             "auth.jwt.entitlements_claim",
             "grants nothing, because the groups come from market.instruments, which is not set",
         );
     }
-    let has_entitled_role = settings.licence_claims.roles.iter().any(|role| !role.entitlements.is_empty());
-    if has_entitled_role && settings.instruments_file.is_none() {
+    let has_entitled_role = config.licence_claims.roles.iter().any(|role| !role.entitlements.is_empty());
+    if has_entitled_role && config.instruments_file.is_none() {
         root.warn("auth.role", "has entitlements, which grant nothing because market.instruments is not set");
     }
-    delay::check(root, config, settings, instruments);
-    if settings.edge.is_some() {
-        edge::check_others(root, config, settings);
-    }
+    delay::check(root, config);
 }
 
 fn is_enabled(s: &Section<'_>) -> bool {
@@ -323,13 +287,12 @@ fn presence(s: &Section<'_>) -> PresenceConfig {
     }
 }
 
-/// Also returns the number of threads for own code, and the timeout of its routes.
-fn runtime(s: &Section<'_>) -> (RuntimeConfig, usize, Duration) {
-    let workers = s.auto("workers", 1, 1_024);
-    let compute_threads = s.between("compute_threads", 1, 1, 64);
-    let app_threads = s.between("app_threads", 4, 1, 1_024);
-    let app_request_timeout = s.between("app_request_timeout", secs(30), millis(100), HOUR);
-    (RuntimeConfig { workers, compute_threads, pin: pin(s) }, app_threads, app_request_timeout)
+fn runtime(s: &Section<'_>) -> RuntimeConfig {
+    RuntimeConfig {
+        workers: s.auto("workers", 1, 1_024),
+        compute_threads: s.between("compute_threads", 1, 1, 64),
+        pin: pin(s),
+    }
 }
 
 fn pin(s: &Section<'_>) -> bool {

@@ -5,11 +5,11 @@ mod secret;
 
 use std::{
     cell::{Cell, RefCell},
-    collections::HashSet,
+    collections::{HashMap, HashSet},
 };
 
 use super::{
-    Config, PROBLEMS_MAX,
+    PROBLEMS_MAX,
     layers::{Item, TreeNode, excerpt},
     problem::{Origin, Problem},
     read::Removed,
@@ -31,9 +31,7 @@ pub struct Entry {
 
 /// Collects the results while a configuration is read.
 #[derive(Debug, Default)]
-pub(super) struct Reader<'c> {
-    /// The configuration whose entries are read. `None` while the sources are loaded.
-    loaded: Option<&'c Config>,
+pub(crate) struct Reader {
     problems: RefCell<Vec<Problem>>,
     /// The keys of the problems.
     invalid: RefCell<HashSet<String>>,
@@ -44,10 +42,19 @@ pub(super) struct Reader<'c> {
     needs_restart: Cell<bool>,
     /// All keys that exist, with `[]` for the index of a list.
     known: RefCell<Vec<String>>,
+    /// The tables that have been read, by their paths. The core and several extensions can read the same one.
+    tables: RefCell<HashMap<String, TableKeys>>,
     unknown: RefCell<Vec<Unknown>>,
     /// The keys that [`Section::has`] was asked for. A test finds those that do not exist.
-    #[cfg(test)]
     asked: RefCell<HashSet<String>>,
+}
+
+#[derive(Debug, Default, Clone)]
+struct TableKeys {
+    /// The keys that a reader has looked up.
+    known: Vec<String>,
+    /// Whether the other keys depend on a `kind` that is missing or wrong.
+    lacks_kind: bool,
 }
 
 #[derive(Debug)]
@@ -64,23 +71,21 @@ pub(super) struct Findings {
     pub(super) warnings: Vec<Problem>,
     pub(super) defects: Vec<Problem>,
     pub(super) entries: Vec<Entry>,
-    #[cfg(test)]
-    pub(super) known: Vec<String>,
-    #[cfg(test)]
-    pub(super) asked: HashSet<String>,
+    /// All keys that the readers have used, with `[]` for the index of a list.
+    pub(super) keys: Vec<String>,
 }
 
-impl<'c> Reader<'c> {
-    /// A reader for the entries of a configuration. It records nothing, and ignores the entries that no reader asks for.
-    pub(super) fn of_entries(config: &'c Config) -> Self {
-        Self { loaded: Some(config), ..Self::default() }
-    }
-
+impl Reader {
     /// Reports a problem with a setting.
     pub(super) fn problem(&self, key: impl Into<String>, origin: Origin, message: impl Into<String>) {
-        let key = key.into();
-        self.invalid.borrow_mut().insert(key.clone());
-        self.problems.borrow_mut().push(Problem { key, origin, message: message.into() });
+        let problem = Problem { key: key.into(), origin, message: message.into() };
+        let is_first = self.invalid.borrow_mut().insert(problem.key.clone());
+
+        // Each reader of a malformed table finds the same problem.
+        let mut problems = self.problems.borrow_mut();
+        if is_first || !problems.iter().take(PROBLEMS_MAX).any(|earlier| *earlier == problem) {
+            problems.push(problem);
+        }
     }
 
     /// Reads the whole tree.
@@ -88,7 +93,6 @@ impl<'c> Reader<'c> {
         self.within(String::new(), Some(tree), read)
     }
 
-    /// Reads one table, then reports the keys that `read` has not looked up as unknown.
     fn within<T>(&self, path: String, node: Option<&TreeNode>, read: impl FnOnce(&Section<'_>) -> T) -> T {
         let node = node.map(TreeNode::as_structure);
         let node = node.as_deref();
@@ -103,11 +107,7 @@ impl<'c> Reader<'c> {
             }
         };
         let origin = node.map(|node| node.origin.clone()).unwrap_or_default();
-        let section =
-            Section { reader: self, path, nodes, origin, known_keys: RefCell::default(), lacks_kind: Cell::new(false) };
-        let value = read(&section);
-        section.on_load(|| section.report_unknown());
-        value
+        read(&Section { reader: self, path, nodes, origin })
     }
 
     /// Finishes reading. Only now are all keys known, so that unknown keys can get a suggestion.
@@ -122,18 +122,14 @@ impl<'c> Reader<'c> {
             warnings: self.warnings.into_inner(),
             defects: self.defects.into_inner(),
             entries: self.entries.into_inner(),
-            #[cfg(test)]
-            known,
-            #[cfg(test)]
-            asked: self.asked.into_inner(),
+            keys: known.into_iter().chain(self.asked.into_inner()).collect(),
         }
     }
 }
 
 impl Unknown {
     fn problem(self, known: &[String]) -> Problem {
-        let Self { section, key, origin, mut siblings } = self;
-        siblings.dedup();
+        let Self { section, key, origin, siblings } = self;
         let full = join(&section, &excerpt(&key).escape_debug().to_string());
         let has_last_words = |name: &&str| name.strip_suffix(key.as_str()).is_some_and(|rest| rest.ends_with('_'));
         let longer = siblings.iter().map(String::as_str).find(has_last_words);
@@ -186,19 +182,16 @@ fn without_indices(path: &str) -> String {
 }
 
 /// One table of the configuration.
-pub(super) struct Section<'r> {
-    reader: &'r Reader<'r>,
+pub struct Section<'r> {
+    reader: &'r Reader,
     path: String,
     nodes: &'r [(String, TreeNode)],
     origin: Origin,
-    known_keys: RefCell<Vec<String>>,
-    /// Whether the other keys depend on a `kind` that is missing or wrong.
-    lacks_kind: Cell<bool>,
 }
 
 impl<'r> Section<'r> {
     /// The position of a key, or of the table if the key is not set.
-    pub(super) fn origin_of(&self, key: &str) -> Origin {
+    pub fn origin_of(&self, key: &str) -> Origin {
         self.nodes
             .iter()
             .find(|(name, _)| name == key)
@@ -206,23 +199,23 @@ impl<'r> Section<'r> {
     }
 
     /// The dotted path of a key in this table.
-    pub(super) fn key(&self, key: &str) -> String {
+    pub fn key(&self, key: &str) -> String {
         join(&self.path, key)
     }
 
     /// Reports a problem with a key in this table.
-    pub(super) fn problem(&self, key: &str, message: impl Into<String>) {
+    pub fn problem(&self, key: &str, message: impl Into<String>) {
         self.reader.problem(self.key(key), self.origin_of(key), message);
     }
 
     /// Reports a value that is valid, but of which the operator should know.
-    pub(super) fn warn(&self, key: &str, message: impl Into<String>) {
+    pub fn warn(&self, key: &str, message: impl Into<String>) {
         let warning = Problem { key: self.key(key), origin: self.origin_of(key), message: message.into() };
         self.reader.warnings.borrow_mut().push(warning);
     }
 
     /// Reports a value that is valid, but with which other nodes cannot reach this one. See [`Config::defects`].
-    pub(super) fn defect(&self, key: &str, message: impl Into<String>) {
+    pub fn defect(&self, key: &str, message: impl Into<String>) {
         let defect = Problem { key: self.key(key), origin: self.origin_of(key), message: message.into() };
         self.reader.defects.borrow_mut().push(defect);
     }
@@ -240,99 +233,118 @@ impl<'r> Section<'r> {
 
     /// Whether no problem with this key has been reported so far. An invalid value is replaced by the default, so checks that compare it with other
     /// keys would report a problem that the user does not have.
-    pub(super) fn is_valid(&self, key: &str) -> bool {
+    pub fn is_valid(&self, key: &str) -> bool {
         !self.reader.invalid.borrow().contains(&self.key(key))
     }
 
-    /// The entries of a list, for a default that depends on a later part of the file. This reads nothing.
-    pub(super) fn peek_list(&self, key: &str) -> Vec<TreeNode> {
-        let node = self.nodes.iter().find(|(name, _)| name == key).map(|(_, node)| node.as_structure().into_owned());
-        if let Some(Item::List(entries)) = node.map(|node| node.item) { entries } else { Vec::new() }
+    /// The value of a key, for a default or a check that depends on a setting of another reader. This reads nothing.
+    pub fn peek(&self, key: &str) -> Option<&'r TreeNode> {
+        self.nodes.iter().find(|(name, _)| name == key).map(|(_, node)| node)
+    }
+
+    /// The same for a key of a nested table.
+    pub fn peek_within(&self, table: &str, key: &str) -> Option<TreeNode> {
+        self.peek(table)?.as_structure().get(key).cloned()
+    }
+
+    /// The same for the entries of a list.
+    pub fn peek_list(&self, key: &str) -> Vec<TreeNode> {
+        let item = self.peek(key).map(|node| node.as_structure().into_owned().item);
+        if let Some(Item::List(entries)) = item { entries } else { Vec::new() }
     }
 
     /// Whether any problem has been reported so far, in any section.
-    pub(super) fn has_problems(&self) -> bool {
+    pub fn has_problems(&self) -> bool {
         !self.reader.problems.borrow().is_empty()
     }
 
     /// Whether the value of a key is a table.
-    pub(super) fn is_table(&self, key: &str) -> bool {
+    pub fn is_table(&self, key: &str) -> bool {
         self.nodes.iter().any(|(name, node)| name == key && matches!(node.as_structure().item, Item::Table(_)))
     }
 
-    /// Whether any source sets the key. A recorded default does not count.
-    pub(super) fn has(&self, key: &str) -> bool {
-        #[cfg(test)]
+    /// Whether any source sets the key.
+    pub fn has(&self, key: &str) -> bool {
         self.reader.asked.borrow_mut().insert(without_indices(&self.key(key)));
-        self.nodes.iter().any(|(name, node)| name == key && node.origin != Origin::Default)
+        self.peek(key).is_some()
     }
 
-    /// Whether any source sets a key of a nested table. This reads nothing.
-    pub(super) fn has_within(&self, table: &str, key: &str) -> bool {
-        let Some((_, node)) = self.nodes.iter().find(|(name, _)| name == table) else { return false };
-        let Item::Table(entries) = &node.as_structure().item else { return false };
-        entries.iter().any(|(name, node)| name == key && node.origin != Origin::Default)
-    }
-
-    /// Runs only while the sources are loaded, and not when the entries are read.
-    ///
-    /// This is for files, which can be gone by then, and for secrets, which are masked. It is also for rules about other sections or about fields of
-    /// [`Config`]: a reload mixes old and new entries, and a program can change the fields.
-    pub(super) fn on_load<T>(&self, run: impl FnOnce() -> T) -> Option<T> {
-        self.reader.loaded.is_none().then(run)
-    }
-
-    /// Reads a field of [`Config`] from the sources. After that the field counts, and not its entries, because a program can change it.
-    pub(super) fn field<T: Clone>(&self, field: impl FnOnce(&Config) -> &T, read: impl FnOnce(&Self) -> T) -> T {
-        self.reader.loaded.map_or_else(|| read(self), |config| field(config).clone())
+    fn with_keys<T>(&self, change: impl FnOnce(&mut TableKeys) -> T) -> T {
+        change(self.reader.tables.borrow_mut().entry(self.path.clone()).or_default())
     }
 
     fn lookup(&self, key: &str) -> Option<&'r TreeNode> {
-        self.known_keys.borrow_mut().push(key.to_owned());
+        self.with_keys(|keys| {
+            if !keys.known.iter().any(|known| known == key) {
+                keys.known.push(key.to_owned());
+            }
+        });
+
         let path = without_indices(&self.key(key));
         let mut known = self.reader.known.borrow_mut();
         // The entries of a list repeat the keys that were added last.
         if !known.iter().rev().any(|known| *known == path) {
             known.push(path);
         }
-        self.nodes.iter().find(|(name, _)| name == key).map(|(_, node)| node)
+        self.peek(key)
     }
 
     /// Reads a setting only if it has a value, so that `config print` does not mention it otherwise.
-    pub(super) fn if_present<T>(&self, key: &str, read: impl FnOnce() -> Option<T>) -> Option<T> {
+    pub fn if_present<T>(&self, key: &str, read: impl FnOnce() -> Option<T>) -> Option<T> {
         self.lookup(key).and_then(|_| read())
     }
 
     fn record(&self, key: &str, value: Option<String>, origin: Origin) {
         let needs_restart = self.reader.needs_restart.get();
-        self.on_load(|| {
-            self.reader.entries.borrow_mut().push(Entry { key: self.key(key), value, origin, needs_restart })
-        });
+        self.reader.entries.borrow_mut().push(Entry { key: self.key(key), value, origin, needs_restart });
     }
 
-    fn report_unknown(&self) {
-        let known_keys = self.known_keys.borrow();
-        let mut unknown = self.reader.unknown.borrow_mut();
-        // Each one costs a search for a similar key, and only the first errors are listed.
-        let wanted = (PROBLEMS_MAX + 1).saturating_sub(unknown.len());
-        let unread = self.nodes.iter().filter(|(key, _)| !known_keys.contains(key)).take(wanted);
-        // Without a kind, a key may be valid although it was not read. Then only misspellings are certain.
-        for (key, node) in unread.filter(|(key, _)| !self.lacks_kind.get() || nearest(key, &known_keys).is_some()) {
-            if let Some(removed) = Removed::find(&self.key(key)) {
-                removed.report(self, key, node);
+    /// Reports the keys that no reader has looked up, here and in all nested tables that have been read.
+    pub(crate) fn report_unknown(&self) {
+        let TableKeys { known, lacks_kind } = self.with_keys(|keys| keys.clone());
+        for (key, node) in self.nodes {
+            if known.contains(key) {
+                self.report_unknown_below(self.key(key), &node.as_structure());
                 continue;
             }
-            unknown.push(Unknown {
-                section: self.path.clone(),
-                key: key.clone(),
-                origin: node.key_origin.clone(),
-                siblings: known_keys.clone(),
-            });
+
+            // Each one costs a search for a similar key, and only the first errors are listed.
+            if self.reader.unknown.borrow().len() > PROBLEMS_MAX {
+                return;
+            }
+            // Without a kind, a key may be valid although it was not read. Then only misspellings are certain.
+            if lacks_kind && nearest(key, &known).is_none() {
+                continue;
+            }
+
+            match Removed::find(&self.key(key)) {
+                Some(removed) => removed.report(self, key, node),
+                None => self.reader.unknown.borrow_mut().push(Unknown {
+                    section: self.path.clone(),
+                    key: key.clone(),
+                    origin: node.key_origin.clone(),
+                    siblings: known.clone(),
+                }),
+            }
+        }
+    }
+
+    fn report_unknown_below(&self, path: String, node: &TreeNode) {
+        match &node.item {
+            Item::List(entries) => {
+                for (index, entry) in entries.iter().enumerate() {
+                    self.report_unknown_below(format!("{path}[{index}]"), &entry.as_structure());
+                }
+            }
+            Item::Table(_) if self.reader.tables.borrow().contains_key(&path) => {
+                self.reader.within(path, Some(node), |table| table.report_unknown());
+            }
+            _ => {}
         }
     }
 
     /// Reads settings that a running node keeps until it is restarted, and marks their [entries](Entry::needs_restart).
-    pub(super) fn until_restart<T>(&self, read: impl FnOnce(&Self) -> T) -> T {
+    pub fn until_restart<T>(&self, read: impl FnOnce(&Self) -> T) -> T {
         let outer = self.reader.needs_restart.replace(true);
         let value = read(self);
         self.reader.needs_restart.set(outer);
@@ -340,7 +352,7 @@ impl<'r> Section<'r> {
     }
 
     /// Reads an optional setting that a running node can set and change, but keeps if it is removed.
-    pub(super) fn adjustable<T: Setting>(&self, key: &str) -> Option<T> {
+    pub fn adjustable<T: Setting>(&self, key: &str) -> Option<T> {
         let outer = self.reader.needs_restart.replace(self.lookup(key).is_none());
         let value = self.option(key);
         self.reader.needs_restart.set(outer);
@@ -348,18 +360,18 @@ impl<'r> Section<'r> {
     }
 
     /// Reads a nested table.
-    pub(super) fn section<T>(&self, key: &str, read: impl FnOnce(&Section<'_>) -> T) -> T {
+    pub fn section<T>(&self, key: &str, read: impl FnOnce(&Section<'_>) -> T) -> T {
         let node = self.lookup(key);
         self.reader.within(self.key(key), node, read)
     }
 
     /// Reads a nested table whose settings all need a restart.
-    pub(super) fn fixed_section<T>(&self, key: &str, read: impl FnOnce(&Section<'_>) -> T) -> T {
+    pub fn fixed_section<T>(&self, key: &str, read: impl FnOnce(&Section<'_>) -> T) -> T {
         self.until_restart(|s| s.section(key, read))
     }
 
     /// Reads a list of tables. Returns `None` if it is not set.
-    pub(super) fn sections<T>(&self, key: &str, mut read: impl FnMut(&Section<'_>) -> T) -> Option<Vec<T>> {
+    pub fn sections<T>(&self, key: &str, mut read: impl FnMut(&Section<'_>) -> T) -> Option<Vec<T>> {
         let node = self.lookup(key)?.as_structure();
         let Item::List(entries) = &node.item else {
             let cure = format!(
@@ -382,17 +394,17 @@ impl<'r> Section<'r> {
     }
 
     /// Reads an entry of a list that is not set, so that all its settings have their defaults.
-    pub(super) fn default_section<T>(&self, key: &str, read: impl FnOnce(&Section<'_>) -> T) -> T {
+    pub fn default_section<T>(&self, key: &str, read: impl FnOnce(&Section<'_>) -> T) -> T {
         self.reader.within(self.key(key), None, read)
     }
 
     /// Reads a table with arbitrary keys and string values, in the order of the file.
-    pub(super) fn string_map(&self, key: &str) -> Vec<(String, String)> {
+    pub fn string_map(&self, key: &str) -> Vec<(String, String)> {
         self.string_map_like(key, r#"{ spot-btcusdt = "BTCUSDT" }"#)
     }
 
     /// The same with the example that an error shows.
-    pub(super) fn string_map_like(&self, key: &str, example: &str) -> Vec<(String, String)> {
+    pub fn string_map_like(&self, key: &str, example: &str) -> Vec<(String, String)> {
         let Some(node) = self.lookup(key) else { return Vec::new() };
         let node = node.as_structure();
         let Item::Table(entries) = &node.item else {
@@ -416,7 +428,7 @@ impl<'r> Section<'r> {
     }
 
     /// Reads an optional setting with the given function.
-    pub(super) fn option_by<T>(
+    pub fn option_by<T>(
         &self,
         key: &str,
         read: impl FnOnce(&TreeNode) -> Result<T, String>,
@@ -439,7 +451,7 @@ impl<'r> Section<'r> {
     }
 
     /// Reads a setting with a default with the given function.
-    pub(super) fn value_by<T>(
+    pub fn value_by<T>(
         &self,
         key: &str,
         default: T,
@@ -463,22 +475,22 @@ impl<'r> Section<'r> {
     }
 
     /// Reads an optional setting.
-    pub(super) fn option<T: Setting>(&self, key: &str) -> Option<T> {
+    pub fn option<T: Setting>(&self, key: &str) -> Option<T> {
         self.option_by(key, T::read, T::to_toml)
     }
 
     /// Reads a setting with a default.
-    pub(super) fn value<T: Setting>(&self, key: &str, default: T) -> T {
+    pub fn value<T: Setting>(&self, key: &str, default: T) -> T {
         self.value_by(key, default, T::read, T::to_toml)
     }
 
     /// Reads a setting with a default and limits. `low` and `high` are valid values.
-    pub(super) fn between<T: Setting + PartialOrd>(&self, key: &str, default: T, low: T, high: T) -> T {
+    pub fn between<T: Setting + PartialOrd>(&self, key: &str, default: T, low: T, high: T) -> T {
         self.value_by(key, default, |node| in_range(T::read(node)?, &low, &high), T::to_toml)
     }
 
     /// Reads a number for which `"auto"` (`None`) is allowed.
-    pub(super) fn auto<T: Setting + PartialOrd>(&self, key: &str, low: T, high: T) -> Option<T> {
+    pub fn auto<T: Setting + PartialOrd>(&self, key: &str, low: T, high: T) -> Option<T> {
         let read = |node: &TreeNode| match node.is_word("auto") {
             true => Ok(None),
             false => match T::read(node) {
@@ -490,7 +502,7 @@ impl<'r> Section<'r> {
     }
 
     /// Reads an optional limit. `"none"` (`None`) turns it off, and is the default.
-    pub(super) fn optional_limit<T: Setting + PartialOrd>(&self, key: &str, low: T, high: T) -> Option<T> {
+    pub fn optional_limit<T: Setting + PartialOrd>(&self, key: &str, low: T, high: T) -> Option<T> {
         let read = |node: &TreeNode| match node.is_word("none") {
             true => Ok(None),
             false => match T::read(node) {
@@ -502,18 +514,18 @@ impl<'r> Section<'r> {
     }
 
     /// Reads the key `kind`, which decides about the other keys of an entry. It is returned in small letters.
-    pub(super) fn kind(&self) -> Option<String> {
+    pub fn kind(&self) -> Option<String> {
         self.option_by("kind", |node| Ok(String::read(node)?.trim().to_ascii_lowercase()), String::to_toml)
     }
 
     /// Gives up on an entry whose `kind` is missing or wrong, so that its valid keys are not reported as unknown.
-    pub(super) fn without_kind<T>(&self) -> Option<T> {
-        self.lacks_kind.set(true);
+    pub fn without_kind<T>(&self) -> Option<T> {
+        self.with_keys(|keys| keys.lacks_kind = true);
         None
     }
 
     /// Reads one of a few named values.
-    pub(super) fn choice<T: Clone + PartialEq>(&self, key: &str, default: T, choices: &[(&str, T)]) -> T {
+    pub fn choice<T: Clone + PartialEq>(&self, key: &str, default: T, choices: &[(&str, T)]) -> T {
         let read = |node: &TreeNode| {
             String::read(node)?;
             choices

@@ -8,15 +8,16 @@ pub use tickwire_auth::{
     Access, AnonymousRights, ApiKeyConfig, AuthConfig, JwtConfig, PemConfig, PublishMode, Scope, Secret,
 };
 use tickwire_channels::{Pattern, handshake::Origins};
-use tickwire_cluster::{DiscoveryConfig, MeshTls};
+use tickwire_cluster::{DiscoveryConfig, MeshTls, balance::BalanceRule};
 use tickwire_market::{
     Symbol,
     bars::BarAges,
     calendar::{Calendar, MarketHours},
 };
+use tickwire_presence::OnLimit;
 use tickwire_store::{RedisConfig, StoreConfig};
 
-use super::network::Network;
+use super::{network::Network, own_ports::OwnAddress};
 pub use crate::certificates::TlsFiles;
 
 /// `[node]`: the name and zone of this node.
@@ -43,6 +44,12 @@ pub struct ListenConfig {
     pub mqtt: Option<SocketAddr>,
     /// MQTT with TLS. `None`: the port is closed.
     pub mqtts: Option<SocketAddr>,
+    /// CoAP over UDP and TCP. `None`: the port is closed.
+    pub coap: Option<SocketAddr>,
+    /// CoAP over DTLS and TLS. `None`: the port is closed.
+    pub coaps: Option<SocketAddr>,
+    /// `listen.app`, and then `listen.app_tls`.
+    pub custom: Vec<OwnAddress>,
     /// TLS on the public ports.
     pub tls: Option<TlsFiles>,
 }
@@ -180,7 +187,7 @@ pub struct ExamplesConfig {
     pub enabled: bool,
 }
 
-/// `[[channel]]`: the channel for all topics that match a pattern. The first entry that matches a topic applies.
+/// `[[channel]]`: the channel for all topics that match a pattern. The first rule that matches a topic applies.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChannelRule {
     /// `ticker:*`, or a single topic.
@@ -224,7 +231,7 @@ pub enum ChannelKind {
     },
 }
 
-/// The settings of a `[[channel]]` entry for its states.
+/// The settings of a channel rule for its states.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StateConfig {
     /// The shortest time between two messages to a client. The changes in between are merged.
@@ -241,7 +248,7 @@ pub struct StateConfig {
     pub keys: Vec<KeyConfig>,
 }
 
-/// The settings of a `[[channel]]` entry for its documents.
+/// The settings of a channel rule for its documents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DocConfig {
     /// The size of a document in bytes.
@@ -272,39 +279,6 @@ pub enum KeyAccess {
     Owner,
     /// No client, only servers.
     Nobody,
-}
-
-/// `[mqtt]`: the bounds of MQTT clients.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MqttConfig {
-    /// Whether `/mqtt` on the HTTP port accepts MQTT over WebSocket.
-    pub websocket: bool,
-    /// Whether the proxies of `limits.trusted_proxies` name their clients with the PROXY protocol.
-    pub proxy_protocol: bool,
-    /// Sessions, with and without a connection.
-    pub sessions: usize,
-    /// How long a session is kept without a connection, whatever its client asks for.
-    pub session_expiry_max: Duration,
-    /// Messages that wait for one client.
-    pub session_messages: usize,
-    /// The memory of the messages that wait for one client.
-    pub session_bytes: usize,
-    /// Messages that wait for all clients.
-    pub queued_messages: usize,
-    /// The memory of the messages that wait for all clients.
-    pub queued_bytes: usize,
-    /// The memory of the messages that wait for nodes that cannot be reached.
-    pub missed_bytes: usize,
-    /// Retained messages.
-    pub retained: usize,
-    /// The memory of the retained messages.
-    pub retained_bytes: usize,
-    /// Subscriptions of one client.
-    pub filters: usize,
-    /// The length of a packet.
-    pub packet_bytes: usize,
-    /// The longest keep-alive. Clients that ask for a longer one, or for none, get this.
-    pub keep_alive_max: Duration,
 }
 
 /// The keys of `[market]` that control how updates are sent to sockets.
@@ -387,4 +361,26 @@ pub enum LogFormat {
     Text,
     /// One JSON object per line.
     Json,
+}
+
+/// `[sessions]`.
+#[derive(Debug, Clone)]
+pub struct SessionsConfig {
+    /// Applies to tokens that state no limit themselves.
+    pub limit: Option<NonZeroU32>,
+    pub on_limit: OnLimit,
+    /// Whether a session is a login, or else a connection.
+    pub counts_logins: bool,
+    pub connections_per_login: NonZeroU32,
+    pub record_requests: bool,
+    /// Whether `sessions.path` is set, so that the node records each session.
+    pub has_records: bool,
+}
+
+/// `[balance]`.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub struct BalanceConfig {
+    pub rule: BalanceRule,
+    /// The time between two rounds.
+    pub interval: Duration,
 }

@@ -4,8 +4,7 @@ use tickwire_auth::Role;
 use tickwire_market::{COPY_PREFIX, TICKER_PREFIX};
 
 use super::{
-    Access, ChannelKind, ChannelRule, Config, ConfigErrors, DevKey, PublishMode, Scope, Settings, default_access,
-    units::show_duration,
+    Access, ChannelKind, ChannelRule, Config, DevKey, PublishMode, Scope, default_access, units::show_duration,
 };
 
 /// A fleet of devices can have thousands of keys.
@@ -13,20 +12,16 @@ const NAMES_MAX: usize = 5;
 
 impl Config {
     /// Pairs of an activity, such as `read prices`, and those who may do it.
-    ///
-    /// # Errors
-    /// If a program has written an invalid entry into the configuration.
-    pub fn access_summary(&self) -> Result<Vec<(String, String)>, ConfigErrors> {
-        let settings = Settings::of(self)?;
+    pub fn access_summary(&self) -> Vec<(String, String)> {
         let effective =
             self.channels.iter().enumerate().filter(|(index, it)| !it.is_hidden_by(&self.channels[..*index]));
         let rules: Vec<_> = effective.map(|(_, rule)| rule).collect();
-        let mut lines = market_data(&rules, self, &settings);
+        let mut lines = market_data(&rules, self);
         let others = rules.into_iter().filter(|rule| rule.kind != ChannelKind::Ticker);
-        lines.extend(settings.own_channels.iter().chain(others).map(|rule| other_topics(rule, &settings)));
+        lines.extend(self.own_channels.iter().chain(others).map(|rule| other_topics(rule, self)));
         let mut add = |what: &str, who: String| lines.push((what.to_owned(), who));
         let publishers = match self.auth.publish {
-            _ if settings.edge.is_some() => "nobody, because this is an edge node".to_owned(),
+            _ if self.is_edge => "nobody, because this is an edge node".to_owned(),
             PublishMode::Open => audience(Access::Anyone).to_owned(),
             PublishMode::Key => keys_with(self, Scope::Publish),
         };
@@ -38,29 +33,29 @@ impl Config {
         if self.auth.keys.iter().any(|key| key.scopes.contains(&Scope::Devices)) {
             add("command devices", keys_with(self, Scope::Devices));
         }
-        if !settings.site_keys.is_empty() {
-            add("connect edge nodes", key_names(settings.site_keys.keys().map(String::as_str).collect()));
+        if !self.site_keys.is_empty() {
+            add("connect edge nodes", key_names(self.site_keys.keys().map(String::as_str).collect()));
         }
         if self.demo.enabled {
             add("broadcast on any topic", "anyone, because demo.enabled is set".to_owned());
         }
-        for (name, allow) in settings.reader_keys.iter().take(NAMES_MAX) {
+        for (name, allow) in self.reader_keys.iter().take(NAMES_MAX) {
             let topics: Vec<_> = allow.iter().map(ToString::to_string).collect();
             add(&format!("key {name}"), format!("reads {}", topics.join(", ")));
         }
-        add("tokens", tokens(self, &settings));
-        for role in settings.licence_claims.roles.iter() {
+        add("tokens", tokens(self));
+        for role in self.licence_claims.roles.iter() {
             add(&format!("role {}", role.name), grants_of(role));
         }
-        if settings.edge.is_some() {
+        if self.is_edge {
             add("core cluster", "its rules and this node's key can narrow all of the above".to_owned());
         }
-        Ok(lines)
+        lines
     }
 }
 
 /// A rule of any kind decides about the prices of the tickers that it matches.
-fn market_data(rules: &[&ChannelRule], config: &Config, settings: &Settings) -> Vec<(String, String)> {
+fn market_data(rules: &[&ChannelRule], config: &Config) -> Vec<(String, String)> {
     let all_tickers = format!("{TICKER_PREFIX}*");
     let general = rules.iter().find(|rule| rule.pattern.matches(&all_tickers));
     let (without_rule, _) = default_access(config.auth.anonymous);
@@ -73,20 +68,20 @@ fn market_data(rules: &[&ChannelRule], config: &Config, settings: &Settings) -> 
     let exceptions = earlier.filter(|rule| rule.pattern.to_string().starts_with(TICKER_PREFIX));
     lines.extend(exceptions.clone().map(|rule| (format!("read {}", rule.pattern), audience(rule.join).to_owned())));
 
-    let delays = settings.delays.rules().iter().filter(|(_, delay)| !delay.is_zero());
+    let delays = config.delays.rules().iter().filter(|(_, delay)| !delay.is_zero());
     lines.extend(delays.map(|(symbols, delay)| {
         (
             format!("delay {symbols}"),
             format!("{COPY_PREFIX}{symbols} repeats {symbols} after {}", show_duration(*delay)),
         )
     }));
-    let exchanges = settings.delays.exchanges().iter().filter(|(_, delay)| !delay.is_zero());
+    let exchanges = config.delays.exchanges().iter().filter(|(_, delay)| !delay.is_zero());
     lines.extend(exchanges.map(|(name, delay)| {
         (format!("delay {name}"), format!("the symbols of this exchange have copies after {}", show_duration(*delay)))
     }));
 
     let has_public_prices = exceptions.map(|rule| rule.join).chain([usual]).any(|join| join == Access::Anyone);
-    let has_public_books = has_public_prices && settings.books_join == Access::Anyone;
+    let has_public_books = has_public_prices && config.books_join == Access::Anyone;
     let readers = match has_public_books {
         true => "anyone, for symbols whose prices are public",
         false => "tokens and API keys that also grant book:SYMBOL",
@@ -95,11 +90,11 @@ fn market_data(rules: &[&ChannelRule], config: &Config, settings: &Settings) -> 
     lines
 }
 
-fn other_topics(rule: &ChannelRule, settings: &Settings) -> (String, String) {
+fn other_topics(rule: &ChannelRule, config: &Config) -> (String, String) {
     let pattern = rule.pattern.to_string();
     let has_owners = matches!(rule.kind, ChannelKind::Topic { .. })
         && ["device:", "user:"].iter().any(|prefix| pattern.starts_with(prefix));
-    let guard = settings.channel_guards.get(&pattern).map(|script| format!("; guarded by the script {script}"));
+    let guard = config.channel_guards.get(&pattern).map(|script| format!("; guarded by the script {script}"));
     let who = match has_owners {
         true => "each topic is private to its owner".to_owned(),
         false => format!("read: {}; write: {}{}", audience(rule.join), audience(rule.write), guard.unwrap_or_default()),
@@ -142,7 +137,7 @@ fn key_names(names: Vec<&str>) -> String {
     }
 }
 
-fn tokens(config: &Config, settings: &Settings) -> String {
+fn tokens(config: &Config) -> String {
     if !config.has_token_keys() && DevKey::is_wanted(config) {
         return "only those from `tickwire token` on this machine are accepted".to_owned();
     }
@@ -150,10 +145,10 @@ fn tokens(config: &Config, settings: &Settings) -> String {
         return "are refused, because [auth.jwt] has no key".to_owned();
     }
 
-    let licence = &settings.licence_claims;
+    let licence = &config.licence_claims;
     let claim = licence.entitlements.as_ref().map(|claim| format!(" and the instruments in {claim:?}"));
     let roles = if licence.roles.is_empty() { "" } else { " and what their roles grant" };
-    let script = match &settings.rights_script {
+    let script = match &config.rights_script {
         Some(script) if licence.grants_topics() => format!("; the script {script} narrows that"),
         Some(script) => format!("; the script {script} narrows that, and decides alone without the claim"),
         None => String::new(),

@@ -9,7 +9,7 @@ use super::{
 };
 
 /// A type of settings.
-pub(super) trait Setting: Sized {
+pub trait Setting: Sized {
     /// Parses a value. An error says what was expected and is meant to follow the value: `"yes"` `is neither true nor false`.
     fn read(node: &TreeNode) -> Result<Self, String>;
     /// Writes it as TOML.
@@ -153,7 +153,7 @@ impl Setting for Duration {
 
 /// A number of bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Size(pub(super) usize);
+pub struct Size(pub usize);
 
 impl Setting for Size {
     fn read(node: &TreeNode) -> Result<Self, String> {

@@ -32,7 +32,7 @@ impl Server {
     async fn balance_periodically(&self) {
         let mut settling = Settling::default();
         loop {
-            let Some(config) = self.settings.load().extra.balance else {
+            let Some(config) = self.settings.load().config.balance else {
                 settling = Settling::default();
                 tokio::time::sleep(DISABLED_INTERVAL).await;
                 continue;

@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use axum::Router;
 use opentelemetry_otlp::ExporterBuildError;
-use tickwire_config::{Config, Settings, certificates::IdentityError};
-use tickwire_custom::{Program, extension::bind_ports};
+use tickwire_config::{Config, certificates::IdentityError};
+use tickwire_custom::{Program, bind_listeners};
 use tickwire_devices::extension::DevicePorts;
 use tickwire_market::Moment;
 use tickwire_node::{
@@ -41,8 +41,7 @@ pub enum BuildError {
     /// The system provides no random bytes for keys.
     #[error("cannot create keys: the system provides no random bytes")]
     Randomness,
-    /// The system has no thread or poll left, or the tick log or the queue for the core cannot be opened, or a program has written an
-    /// invalid value into [`Config::entries`].
+    /// The system has no thread or poll left, or the tick log or the queue of an edge node cannot be opened.
     #[error("cannot start {what}: {cause}")]
     Threads {
         /// The purpose of the threads.
@@ -73,7 +72,8 @@ impl App {
         Self::build_program(config, Program::default(), None).await
     }
 
-    /// The same for a program with own code, which has [read](Program::load) the configuration. Tests can give the node a simulated network.
+    /// The same for a program with custom code, which has [read](Program::load) the configuration. Tests can give the
+    /// node a simulated network.
     ///
     /// # Errors
     /// Like [`build`](Self::build).
@@ -98,16 +98,12 @@ impl App {
         additions: &[Addition],
     ) -> Result<Self, BuildError> {
         extensions::describe_metrics();
-        let settings = Settings::of(&config).and_then(Settings::with_files).map_err(|errors| BuildError::Threads {
-            what: "with these settings",
-            cause: std::io::Error::other(errors),
-        })?;
         // A port that is in use must stop the node before it has started any thread.
         let http = bind("listen.http", config.listen.http)?;
         let grpc = bind("listen.grpc", config.listen.grpc)?;
         let admin = bind("listen.admin", config.listen.admin)?;
-        let device_ports = DevicePorts::bind(&config, &settings)?;
-        let own_ports = bind_ports(&program, &settings)?;
+        let device_ports = DevicePorts::bind(&config)?;
+        let own_ports = bind_listeners(&program, &config)?;
         let [mqtt, mqtts] = device_ports.mqtt_addresses();
         let addresses = Addresses {
             http: http.address,
@@ -124,7 +120,6 @@ impl App {
         let plan = Plan {
             mode,
             config,
-            settings,
             program,
             additions,
             admin: addresses.admin,
@@ -140,12 +135,12 @@ impl App {
 }
 
 impl Server {
-    /// The three ports of the ticker with all their routes, and then the ports of the extensions.
+    /// The three ports of the core with all their routes, and then the ports of the extensions.
     fn ports(&self, [http, grpc, admin]: [Bound; 3], added: Registry) -> Result<Vec<Port>, BuildError> {
         let session_tokens = session_tokens(&self.settings.load().config, &self.peers).ok_or(BuildError::Randomness)?;
         let sockets = Arc::new(SocketGateway { node: Arc::clone(&self.node), session_tokens });
         let observer = Arc::clone(&self.observer);
-        let grpc_router = grpc::router(&self.node, move || is_ready(&observer.checks()));
+        let grpc_router = grpc::router(&self.node, &added.grpc_services, move || is_ready(&observer.checks()));
         let parts = PortParts::of(self);
         let port = |kind, bound: Bound, router| Port::new(kind, bound.listener, router, &parts);
         let mut ports = vec![

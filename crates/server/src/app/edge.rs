@@ -1,72 +1,58 @@
-//! Applies the rules that the core cluster sends to an edge node.
+//! Joins the edge extension to the settings and to the scripts of a node.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
-use futures_util::FutureExt as _;
-use tickwire_access::{
-    settings,
-    settings::{ActiveSettings, CoreRules},
-};
-use tickwire_pubsub::Rules;
+use tickwire_access::settings::{ActiveSettings, CoreRules, new_auth};
+use tickwire_edge::EdgeScripts;
+use tickwire_scripts::Scripts;
+use tickwire_state::{Records, Update};
 use tokio::sync::watch;
 
 use crate::app::Server;
 
-/// How long the first clients of a new edge node wait for the rules. Without these, they are refused.
-const RULES_TIMEOUT: Duration = Duration::from_secs(5);
-
 impl Server {
-    /// The result resolves when the node has its first rules, or has waited long enough. Does nothing in the core cluster.
+    /// The result resolves when an edge node has its first rules, or has waited long enough for them.
     pub(super) fn follow_core_rules(self: &Arc<Self>) -> impl Future<Output = ()> {
-        let mut applied = self.settings.reloads();
-        let has_rules = self.core_rules.as_ref().is_none_or(|rules| rules.borrow().is_some());
-        if let Some(rules) = self.core_rules.clone() {
-            self.supervise("rules of the core", self, move |node, cancel| {
-                cancel.run_until_cancelled_owned(node.follow_rules(rules.clone())).map(drop)
-            });
-        }
+        let server = Arc::clone(self);
+        let apply = move |rules| Box::pin(Arc::clone(&server).apply_core_rules(rules)) as _;
+        let has_rules = self.edge_node.as_ref().map(|edge| edge.follow_rules(&self.node, apply));
+
         async move {
-            if has_rules {
-                return;
-            }
-            tokio::select! {
-                _ = applied.changed() => {}
-                () = self.lifecycle.stop.drain_requested() => {}
-                () = tokio::time::sleep(RULES_TIMEOUT) => {
-                    tracing::warn!("the core cluster has not sent its rules; the node refuses all clients until it has");
-                }
+            if let Some(has_rules) = has_rules {
+                has_rules.await;
             }
         }
     }
 
-    async fn follow_rules(self: Arc<Self>, mut rules: watch::Receiver<Option<Arc<Rules>>>) {
-        loop {
-            let core_rules = rules.borrow_and_update().as_deref().map(CoreRules::decode).map(Arc::new);
-            let changing = self.settings.changing.lock().await;
-            let old = self.settings.load();
-            if let Some(core) = core_rules.filter(|core| old.core_rules.as_ref() != Some(core)) {
-                let auth = Arc::new(settings::new_auth(
-                    &old.config,
-                    &old.extra,
-                    Some(&core),
-                    self.development_key.as_ref(),
-                    Some(&old.auth),
-                ));
-                let snapshot = Arc::new(ActiveSettings::new(
-                    old.config.clone(),
-                    old.extra.clone(),
-                    Some(core),
-                    auth,
-                    old.fixed.clone(),
-                ));
-                let router = self.router(&snapshot);
-                self.put_in_force(snapshot, router);
-                tracing::info!("the rules of the core cluster apply");
-            }
-            drop(changing);
-            if rules.changed().await.is_err() {
-                return;
-            }
-        }
+    async fn apply_core_rules(self: Arc<Self>, rules: Arc<CoreRules>) {
+        let _changing = self.settings.changing.lock().await;
+        let old = self.settings.load();
+
+        let auth = Arc::new(new_auth(&old.config, Some(&rules), self.development_key.as_ref(), Some(&old.auth)));
+        let snapshot = Arc::new(ActiveSettings::new(old.config.clone(), Some(rules), auth, old.fixed.clone()));
+        let router = self.router(&snapshot);
+        self.put_in_force(snapshot, router);
+    }
+}
+
+/// Lets the two extensions compile side by side, without knowing each other.
+#[derive(Debug)]
+pub(super) struct ScriptsForEdge(pub(super) Arc<Scripts>);
+
+impl EdgeScripts for ScriptsForEdge {
+    fn loads(&self) -> watch::Receiver<u64> {
+        self.0.loads()
+    }
+
+    fn is_used_at_edge(&self, state: &str) -> bool {
+        self.0.is_used_at_edge(state)
+    }
+
+    fn catalog_for_edge(&self, catalog: Update<Records>) -> Option<Update<Records>> {
+        self.0.catalog_for_edge(catalog)
+    }
+
+    fn trusts(&self, state: &str) -> bool {
+        self.0.trusts(state)
     }
 }

@@ -2,31 +2,31 @@
 
 use std::sync::{Arc, Once};
 
-use tickwire_config::own_ports::OwnAddress;
-use tickwire_custom as user_code;
-use tickwire_custom::{QuoteTap, UserCode};
+use tickwire_config::{Extension, own_ports::OwnAddress};
+use tickwire_custom as custom;
+use tickwire_custom::{CustomCode, QuoteTap, settings::CustomSettings};
 use tickwire_delayed as delayed;
 use tickwire_devices as devices;
 use tickwire_devices::{
     extension::{DevicePorts, Gateways},
     messages::{Devices, MessagesTopicType},
+    settings::DeviceSettings,
 };
 use tickwire_edge as edge;
-use tickwire_edge::{EdgeNode, EdgeParts};
-use tickwire_logic::NO_ENGINES;
+use tickwire_edge::{EdgeNode, EdgeParts, settings::EdgeSettings};
 use tickwire_market::UpdateTap;
 use tickwire_node::{Node, extension::Registry, protocols::listener::Bound};
 use tickwire_pipelines as pipelines;
+use tickwire_pipelines::settings::PipelineSettings;
 use tickwire_runtime::{compute::Compute, telemetry};
 use tickwire_scripts as scripts;
-use tickwire_scripts::{Logic, ScriptTap, keep_of_receipts, runner::Scripts};
+use tickwire_scripts::{Runner, Scripts, keep_of_receipts, settings::LogicConfig};
 use tickwire_shared as shared;
 use tickwire_shared::{
     doc::Documents,
     extension::Shared,
     state::{StateTopicType, States},
 };
-use tickwire_sinks::{SessionLog, log::TickLog};
 use tickwire_store::Entry;
 
 use super::{
@@ -35,7 +35,17 @@ use super::{
         lower::{Hooks, Plan, Runtime},
         upper::build_node,
     },
+    edge::ScriptsForEdge,
 };
+
+/// The settings of all extensions. The default file has their parts in this order, which is that of their folders.
+pub const EXTENSIONS: &[Extension] = &[
+    Extension::of::<CustomSettings>(),
+    Extension::of::<DeviceSettings>(),
+    Extension::of::<EdgeSettings>(),
+    Extension::of::<PipelineSettings>(),
+    Extension::of::<LogicConfig>(),
+];
 
 /// An extension that is not part of the product, in the same two steps: it adds its hooks, and registers itself when the node exists.
 pub(crate) type Addition = fn(&Runtime, &mut Hooks) -> Registration;
@@ -45,31 +55,27 @@ pub(crate) type Registration = Box<dyn FnOnce(&Arc<Node>, &mut Registry)>;
 pub(super) fn build(
     plan: &Plan<'_>,
     device_ports: DevicePorts,
-    own_ports: Vec<(OwnAddress, Bound)>,
+    custom_listeners: Vec<(OwnAddress, Bound)>,
 ) -> Result<(Server, Registry), BuildError> {
-    let Plan { config, settings, program, .. } = plan;
+    let Plan { config, program, .. } = plan;
     let runtime = Runtime::build(plan)?;
     let Runtime { pubsub, peers, .. } = &runtime;
 
     // The parts that the market, the catalog and the permissions call.
-    let tick_log = settings.tick_log.clone().map(|config| TickLog::open(config, pubsub.pressure())).transpose();
-    let tick_log = tick_log.map_err(std::io::Error::other).map_err(BuildError::of("the tick log"))?;
-    let session_log = settings.sessions.log.as_ref().map(SessionLog::open).transpose();
-    let session_log =
-        session_log.map_err(std::io::Error::other).map_err(BuildError::of("the records in sessions.path"))?;
-    let open_site = |edge| EdgeNode::open(edge, &config.market, peers.local().clone(), pubsub.clone());
-    let site = settings.edge.clone().map(open_site).transpose().map_err(BuildError::of("the queue in edge.path"))?;
-    let shared = shared_topics(&runtime, config.store.place.is_some() && site.is_none())?;
+    let logs = pipelines::Logs::open(config, pubsub);
+    let logs = logs.map_err(|error| BuildError::of(error.log)(std::io::Error::other(error.cause)))?;
+    let edge_node = EdgeNode::open(config, peers.local().clone(), pubsub.clone());
+    let edge_node = edge_node.map_err(BuildError::of("the queue in edge.path"))?;
+    let shared = shared_topics(&runtime, config.store.place.is_some() && edge_node.is_none())?;
     let states = Arc::clone(&shared.states);
     let messages = Arc::<MessagesTopicType>::default();
-    let runner = Arc::new(Scripts::new(settings.logic, settings.field_names.signed().clone()));
-    let script_tap = Arc::new(ScriptTap::new(settings.delays.clone()));
-    let quote_taps = QuoteTap::all(program, &settings.delays);
+    let runner = Arc::new(Runner::new(config));
+    let quote_taps = QuoteTap::all(program, &config.delays);
     let taps = quote_taps.iter().map(|tap| Arc::clone(tap) as Arc<dyn UpdateTap>);
     let mut hooks = Hooks {
-        taps: taps.chain(NO_ENGINES.is_none().then(|| Arc::clone(&script_tap) as _)).collect(),
-        recorder: tick_log.clone().map(|log| Arc::new(log) as _),
-        site: site.clone(),
+        taps: taps.chain(runner.tap()).collect(),
+        recorder: logs.recorder(),
+        edge_node: edge_node.clone(),
         states: Arc::new(StateTopicType(Arc::clone(&states))),
         messages: Arc::clone(&messages) as _,
         topic_types: Vec::new(),
@@ -79,24 +85,26 @@ pub(super) fn build(
     let (core, bars_workers) = runtime.into_core(plan, &hooks)?;
 
     // The parts that the sockets call.
-    let has_gateways = config.has_mqtt() || settings.coap.is_some() || program.has_own_code();
+    let has_gateways =
+        config.has_mqtt || config.listen.coap.or(config.listen.coaps).is_some() || program.has_own_code();
     let devices = Arc::new(Devices::new(Arc::clone(&core), has_gateways, Arc::clone(&runner) as _));
     messages.read_from(&devices.broker);
     let gateways = Gateways::new(Arc::clone(&devices));
-    let logic = Arc::new(Logic::new(runner, script_tap, Arc::clone(&devices), Arc::clone(&states)));
-    let code = UserCode::new(program, quote_taps, &devices, &states).map_err(BuildError::of("own code"))?;
-    let connect_hook = code.as_ref().and_then(UserCode::connect_hook);
+    let scripts = Arc::new(Scripts::new(runner, &core, &devices, &states));
+    let code = CustomCode::new(program, quote_taps, &core, &devices, &states).map_err(BuildError::of("custom code"))?;
+    let connect_hook = code.as_ref().and_then(CustomCode::connect_hook);
     let node = build_node(core, Arc::clone(&devices) as _, connect_hook, |worker| gateways.worker_protocols(worker))?;
 
     // Extensions load their rows, start, and learn of other nodes in this order.
     let mut registry = Registry::default();
     shared.register(&node, &mut registry);
     gateways.register(device_ports, &node, &mut registry).map_err(BuildError::of("CoAP"))?;
-    user_code::extension::register(code.clone(), own_ports, &node, &mut registry);
-    scripts::extension::register(Arc::clone(&logic), &mut registry);
-    edge::extension::register(site, EdgeParts { node: Arc::clone(&node), devices, states, logic }, &mut registry);
-    delayed::register(tick_log.as_ref(), &node, &mut registry).map_err(BuildError::of("market.delay"))?;
-    pipelines::extension::register(tick_log, session_log, plan.root, &node, &mut registry);
+    custom::register(code.clone(), custom_listeners, &node, &mut registry);
+    scripts::register(Arc::clone(&scripts), &mut registry);
+    let scripts = Arc::new(ScriptsForEdge(scripts));
+    edge::register(edge_node, EdgeParts { node: Arc::clone(&node), devices, states, scripts }, &mut registry);
+    delayed::register(logs.ticks.as_ref(), &node, &mut registry).map_err(BuildError::of("market.delay"))?;
+    pipelines::register(logs, plan.root, &node, &mut registry);
     additions.into_iter().for_each(|register| register(&node, &mut registry));
     Ok((Server::new(plan, &hooks, node, &mut registry, bars_workers, code), registry))
 }
@@ -119,12 +127,8 @@ pub(super) fn describe_metrics() {
     static DESCRIBED: Once = Once::new();
     telemetry::recorder();
     DESCRIBED.call_once(|| {
-        devices::messages::metrics::describe();
-        tickwire_coap::metrics::describe();
-        edge::metrics::describe();
-        delayed::metrics::describe();
-        tickwire_sources::metrics::describe();
-        tickwire_sinks::sink::metrics::describe();
+        devices::metrics::describe();
+        shared::metrics::describe();
     });
 }
 

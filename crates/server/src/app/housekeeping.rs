@@ -7,7 +7,7 @@ use std::{
 
 use futures_util::FutureExt as _;
 use tickwire_access::{disconnect::Disconnects, sessions::UserSessions};
-use tickwire_auth::update_token_keys_with_tls;
+use tickwire_auth::update_token_keys;
 use tickwire_faults::{Unit, point};
 use tickwire_market::{Market, Symbol};
 use tickwire_presence::Presence;
@@ -35,7 +35,7 @@ impl Server {
         self.supervise("store", &self.persistence, Persistence::run);
         self.supervise("store cache", &self.persistence, Persistence::run_cache);
         self.supervise("folders", &self.persistence, Persistence::watch_folders);
-        if let Some(budget) = MemoryBudget::of(&self.settings.load().extra) {
+        if let Some(budget) = MemoryBudget::of(&self.settings.load().config) {
             let histories = Histories {
                 market: self.market.clone(),
                 bars: self.quotes.bars.clone(),
@@ -57,9 +57,9 @@ impl Server {
         self.supervise("token keys", &self.settings, |settings, cancel| {
             let current = move || {
                 let active = settings.load();
-                (Arc::clone(&active.auth), active.extra.jwks_tls.clone())
+                (Arc::clone(&active.auth), active.config.jwks_tls.clone())
             };
-            update_token_keys_with_tls(current, cancel)
+            update_token_keys(current, cancel)
         });
         if self.layout.is_single_core() {
             self.supervise("delivery", self.workers.pool(), |pool, cancel| {
@@ -77,9 +77,7 @@ impl Server {
         self.supervise("derived topics", self, |node, cancel| {
             Arc::clone(&node.derived).run(Arc::clone(&node.derived_source), Arc::clone(&node.rows), cancel)
         });
-        self.supervise("rows", self, |node, cancel| {
-            Arc::clone(&node.rows).run(Arc::clone(&node.derived_source) as _, node.settings.clone(), cancel)
-        });
+        self.supervise("rows", self, |node, cancel| Arc::clone(&node.rows).run(node.settings.clone(), cancel));
         self.supervise("rankings", &self.derived_source, |source, cancel| async move {
             cancel.run_until_cancelled(source.rankings.run()).await;
         });

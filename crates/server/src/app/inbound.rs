@@ -66,7 +66,7 @@ impl Inbound for PeerMessageHandler {
     fn messages(&self, from: &NodeId, lane: Lane, part: Part, batch: &[Bytes]) -> Result<(), ProtocolViolation> {
         match part {
             // Pubsub skips bad messages itself, because it delivers a whole batch under one lock.
-            Part::PubSub => skip_error(from, part, self.pubsub.receive(from, lane, batch)),
+            Part::PubSub => self.pubsub.receive_messages(from, lane, batch),
             Part::Market => batch.chunks(1).for_each(|one| skip_error(from, part, self.market.receive(from, one))),
             Part::Presence => batch.chunks(1).for_each(|one| skip_error(from, part, self.presence.receive(from, one))),
             Part::Server => batch.iter().for_each(|notice| self.handlers.notice(from, notice.clone())),

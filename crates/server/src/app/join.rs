@@ -57,42 +57,42 @@ impl Server {
         Ok(())
     }
 
-    fn watch_formation(self: &Arc<Self>, are_folders_awaited: Arc<AtomicBool>) {
+    fn watch_formation(self: &Arc<Self>, are_directories_awaited: Arc<AtomicBool>) {
         let former_peers = self.persistence.lately_absent_nodes();
-        let has_other_folders = self.mode.is_in_cluster() && !former_peers.is_empty();
+        let has_other_directories = self.mode.is_in_cluster() && !former_peers.is_empty();
         self.market.set_former_peers(former_peers);
 
-        // A folder that names no peers may have replaced a lost one.
-        let are_awaited = has_other_folders
+        // A data directory that names no peers may have replaced a lost one.
+        let are_awaited = has_other_directories
             || (self.mode.is_in_cluster() && self.persistence.has_folder() && !self.sees_expected_nodes());
         self.market.await_folders(are_awaited);
-        are_folders_awaited.store(are_awaited, Ordering::Relaxed);
+        are_directories_awaited.store(are_awaited, Ordering::Relaxed);
         let node = Arc::clone(self);
         let watch = async move {
             let forming =
-                node.formation.watch(|| node.persistence.is_loaded(), || node.expected_nodes(has_other_folders));
-            tokio::join!(forming, node.release_saved_values(has_other_folders, &are_folders_awaited));
+                node.formation.watch(|| node.persistence.is_loaded(), || node.expected_nodes(has_other_directories));
+            tokio::join!(forming, node.release_saved_values(has_other_directories, &are_directories_awaited));
         };
         let tasks = &self.lifecycle.backend;
         tasks.spawn("formation", tasks.cancelled().clone().run_until_cancelled_owned(watch).map(drop));
     }
 
     /// Shows saved prices and states when all folders are here, or when these prices are marked as stale anyway.
-    async fn release_saved_values(&self, has_other_folders: bool, are_folders_awaited: &AtomicBool) {
+    async fn release_saved_values(&self, has_other_directories: bool, are_directories_awaited: &AtomicBool) {
         let all_here = async {
-            self.formation.formed().await;
+            self.formation.completed().await;
             self.market.joins_ended().await;
         };
         let _ = tokio::time::timeout(self.market.config().stale_after, async {
             tokio::select! {
                 () = all_here => {}
-                () = self.new_cluster_seen(), if !has_other_folders => {}
+                () = self.new_cluster_seen(), if !has_other_directories => {}
                 () = self.lifecycle.stop.drain_requested() => {}
             }
         })
         .await;
         self.market.await_folders(false);
-        are_folders_awaited.store(false, Ordering::Relaxed);
+        are_directories_awaited.store(false, Ordering::Relaxed);
     }
 
     fn sees_expected_nodes(&self) -> bool {
@@ -104,7 +104,7 @@ impl Server {
             .is_none_or(|count| self.peers.view().members().len() >= count as usize)
     }
 
-    /// Resolves when all nodes are there, unless one has lost its folder. A new cluster must take old trades as soon as it is ready.
+    /// Resolves when all nodes are there, unless one has lost its data directory. A new cluster must take old trades as soon as it is ready.
     async fn new_cluster_seen(&self) {
         const POLL_INTERVAL: Duration = Duration::from_millis(5);
         while !self.sees_expected_nodes() || !self.persistence.nodes_with_losses(None).is_empty() {
@@ -112,20 +112,23 @@ impl Server {
         }
     }
 
-    /// Without `cluster.expect`, these are the nodes that this one sees, and the further ones that its folder names, or else discovery.
-    fn expected_nodes(&self, has_other_folders: bool) -> ExpectedNodes {
+    /// Without `cluster.expect`, these are the nodes that this one sees, and the further ones that its data directory names, or else discovery.
+    fn expected_nodes(&self, has_other_directories: bool) -> ExpectedNodes {
         let settings = self.settings.load();
         let cluster = &settings.config.cluster;
         let known = || {
             let health = self.mode.health(None);
-            let further =
-                if has_other_folders { self.persistence.lately_absent_nodes().len() } else { health.unseen_addresses };
+            let further = if has_other_directories {
+                self.persistence.lately_absent_nodes().len()
+            } else {
+                health.unseen_addresses
+            };
             health.seen as usize + further
         };
         ExpectedNodes {
             count: cluster.expect.map_or_else(known, |count| count as usize),
             are_required: cluster.require,
-            are_guessed: cluster.expect.is_none() && !has_other_folders,
+            are_guessed: cluster.expect.is_none() && !has_other_directories,
         }
     }
 

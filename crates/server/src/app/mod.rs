@@ -24,7 +24,7 @@ mod topic_types;
 use std::{net::SocketAddr, sync::Arc};
 
 use tickwire_config::Sources;
-use tickwire_custom as user_code;
+use tickwire_custom as custom;
 use tickwire_node::{
     extension::Phase,
     protocols::{listener, listener::Port},
@@ -32,7 +32,10 @@ use tickwire_node::{
 use tickwire_runtime::lifecycle::{Failed, Stop, Tasks};
 
 pub(crate) use self::server::Server;
-pub use self::{build::BuildError, extensions::is_damaged_row};
+pub use self::{
+    build::BuildError,
+    extensions::{EXTENSIONS, is_damaged_row},
+};
 use self::{development_key::DevelopmentKey, reload::Reloader};
 
 /// The addresses on which a node listens.
@@ -78,7 +81,7 @@ impl App {
         self.addresses
     }
 
-    /// The addresses of the ports of own code, with the keys of their settings.
+    /// The addresses of the custom listeners, with the keys of their settings.
     #[must_use]
     pub fn own_addresses(&self) -> &[(String, SocketAddr)] {
         &self.own_addresses
@@ -86,8 +89,8 @@ impl App {
 
     /// The value of a program that has [started](Self::start_program).
     #[must_use]
-    pub fn program_value(&self) -> Option<user_code::Value> {
-        self.node.user_code.as_ref()?.value().ok()
+    pub fn program_value(&self) -> Option<custom::AppValue> {
+        self.node.custom_code.as_ref()?.value().ok()
     }
 
     #[cfg(test)]
@@ -111,14 +114,14 @@ impl App {
         self.node.lifecycle.stop.clone()
     }
 
-    /// Creates the value of a program with own code. Call it before [`run`](Self::run).
+    /// Creates the value of a program with custom code. Call it before [`run`](Self::run).
     ///
     /// # Errors
     /// If the program fails, or the node is asked to stop before it has finished.
-    pub async fn start_program(self) -> Result<Self, user_code::Error> {
-        let Some(user_code) = &self.node.user_code else { return Ok(self) };
+    pub async fn start_program(self) -> Result<Self, custom::Error> {
+        let Some(custom_code) = &self.node.custom_code else { return Ok(self) };
         let created = tokio::select! {
-            created = user_code.create_value() => created,
+            created = custom_code.create_value() => created,
             () = self.node.lifecycle.stop.drain_requested() => Err("the node was asked to stop".into()),
         };
         if created.is_err() {

@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 use tickwire_access::{settings, settings::ActiveSettings};
 use tickwire_channels::Router;
 use tickwire_config as config;
-use tickwire_config::{Config, ConfigErrors, Entry, FileRole, MountedFile, Origin, Problem, Settings, Sources};
+use tickwire_config::{Config, ConfigErrors, Entry, FileRole, MountedFile, Origin, Problem, Sources};
 use tickwire_custom::ApplySettings;
 use tickwire_node::extension::Phase;
 use tickwire_pubsub::ticks_every;
@@ -28,7 +28,7 @@ use tickwire_runtime::{metrics, part_settings, telemetry};
 use tokio_util::sync::CancellationToken;
 
 use self::watch::FileWatch;
-use super::Server;
+use super::{EXTENSIONS, Server};
 
 /// How a new configuration changes a running node.
 #[derive(Debug)]
@@ -64,13 +64,6 @@ pub(crate) fn plan(old: &Config, mut new: Config) -> Plan {
     new.entries = in_force;
     new.keep_until_restart(old);
     Plan { config: new, applied, waiting }
-}
-
-const ANONYMOUS_READ: &str = "auth.anonymous.read";
-
-fn is_public_by_default(config: &Config) -> bool {
-    let is_default = |entry: &Entry| entry.key == ANONYMOUS_READ && entry.origin == Origin::Default;
-    config.auth.anonymous.read && config.entries.iter().any(is_default)
 }
 
 /// A setting with its entries in the old and in the new configuration. At least one of them exists.
@@ -173,9 +166,9 @@ impl Reloader {
 
     async fn reload(self: &Arc<Self>, files: &Arc<Mutex<FileWatch>>) -> Result<(), ConfigErrors> {
         let _changing = self.node.settings.changing.lock().await;
-        let (prepared, apply_own) = self.blocking(files, |reloader, _| reloader.read_sources()).await?;
+        let (prepared, apply_app_table) = self.blocking(files, |reloader, _| reloader.read_sources()).await?;
         let changes = self.apply(prepared);
-        apply_own();
+        apply_app_table();
         let settings = self.node.settings.load();
         self.node.enter(Phase::Reloading).await;
         self.node.feeds.replace(&settings).await;
@@ -207,7 +200,7 @@ impl Reloader {
 
     fn find_files(&self, files: &mut FileWatch) {
         files.replace(
-            MountedFile::all(self.sources.clone(), &self.node.settings.load().extra),
+            MountedFile::all(self.sources.clone(), &self.node.settings.load().config, EXTENSIONS),
             |_| true,
             Instant::now(),
         );
@@ -227,17 +220,9 @@ impl Reloader {
     fn read_sources(&self) -> Result<(Prepared, ApplySettings), ConfigErrors> {
         check_rereadable(&self.sources)?;
         let old = self.node.settings.load();
-        let mut sources = self.sources.clone();
-        let (mut new, mut apply_own) = self.node.program.prepare(sources.clone())?;
-        // Whoever removes a leaked secret does not mean to publish the prices. Refusing the reload would keep that secret.
-        if !old.config.auth.anonymous.read && is_public_by_default(&new) {
-            tracing::warn!("prices stay closed to visitors until a restart; set {ANONYMOUS_READ} to true or false");
-            sources.sets.push(format!("{ANONYMOUS_READ}=false"));
-            (new, apply_own) = self.node.program.prepare(sources)?;
-        }
+        let (new, apply_app_table) = self.node.program.prepare(self.sources.clone(), EXTENSIONS, Some(&old.config))?;
 
         let plan = plan(&old.config, new);
-        let settings = Settings::of(&plan.config)?.with_files()?;
         for warning in &plan.config.warnings {
             tracing::warn!("{warning}");
         }
@@ -248,7 +233,7 @@ impl Reloader {
             // The configuration has just checked the files. If they have changed since, the next periodic check reports it.
             let _ = tls.reload();
         }
-        Ok((self.prepare(plan, settings), apply_own))
+        Ok((self.prepare(plan), apply_app_table))
     }
 
     /// Reads the mounted files that have changed, and reports invalid ones. Returns `None` if there is nothing to apply.
@@ -258,7 +243,7 @@ impl Reloader {
             return None;
         }
         let old = self.node.settings.load();
-        let new = config::reread(&old.config, &old.extra, &settled);
+        let new = config::reread(&old.config, &settled);
         if settled.iter().any(|file| files.has_changed(file)) {
             return None;
         }
@@ -272,52 +257,51 @@ impl Reloader {
         }
         if new.has_new_key_list {
             let is_key = |file: &MountedFile| matches!(file.role, FileRole::ApiKey(_));
-            files.replace(MountedFile::all(self.sources.clone(), &old.extra), is_key, Instant::now());
+            files.replace(MountedFile::all(self.sources.clone(), &old.config, EXTENSIONS), is_key, Instant::now());
         }
         let plan = plan(&old.config, new.config);
-        if plan.applied.is_empty() && plan.waiting.is_empty() && new.settings.instruments == old.extra.instruments {
+        if plan.applied.is_empty() && plan.waiting.is_empty() && plan.config.instruments == old.config.instruments {
             return None;
         }
         for warning in &new.warnings {
             tracing::warn!("{warning}");
         }
-        Some(self.prepare(plan, new.settings))
+        Some(self.prepare(plan))
     }
 
-    fn prepare(&self, Plan { config, mut applied, waiting }: Plan, settings: Settings) -> Prepared {
+    fn prepare(&self, Plan { config, mut applied, waiting }: Plan) -> Prepared {
         let old = self.node.settings.load();
-        if settings.venues != old.extra.venues && !applied.iter().any(|change| change.starts_with("feed")) {
+        if config.venues != old.config.venues && !applied.iter().any(|change| change.starts_with("feed")) {
             applied.push("feed: changed profile or secret".to_owned());
         }
-        if settings.instruments != old.extra.instruments {
+        if config.instruments != old.config.instruments {
             applied.push("market.instruments: changed file".to_owned());
         }
         let core_rules = old.core_rules.clone();
         let is_same = config.auth == old.config.auth
-            && settings.rights_script == old.rights_script
-            && settings.sessions.counts_logins == old.extra.sessions.counts_logins
-            && settings.licence_claims == old.extra.licence_claims
-            && settings.reader_keys == old.extra.reader_keys
-            && settings::counts_users(&config, &settings) == settings::counts_users(&old.config, &old.extra)
-            && settings.rsa_algorithms == old.extra.rsa_algorithms;
-        let auth = match is_same && settings.site_keys == old.extra.site_keys && core_rules.is_none() {
+            && config.rights_script == old.rights_script
+            && config.sessions.counts_logins == old.config.sessions.counts_logins
+            && config.licence_claims == old.config.licence_claims
+            && config.reader_keys == old.config.reader_keys
+            && settings::counts_users(&config) == settings::counts_users(&old.config)
+            && config.rsa_algorithms == old.config.rsa_algorithms;
+        let auth = match is_same && config.site_keys == old.config.site_keys && core_rules.is_none() {
             true => Arc::clone(&old.auth),
             false => Arc::new(settings::new_auth(
                 &config,
-                &settings,
                 core_rules.as_deref(),
                 self.node.development_key.as_ref(),
                 Some(&old.auth),
             )),
         };
         let level_changed = config.log.level != old.config.log.level;
-        let snapshot = Arc::new(ActiveSettings::new(config, settings, core_rules, auth, old.fixed.clone()));
+        let snapshot = Arc::new(ActiveSettings::new(config, core_rules, auth, old.fixed.clone()));
         let router = self.node.router(&snapshot);
         Prepared { snapshot, router, level_changed, changes: Changes { applied, waiting } }
     }
 }
 
-/// Refuses a configuration that came from a pipe. The pipe is empty by now, so a reload would reset all its settings, rights included.
+/// Refuses a configuration that came from a pipe. The pipe is empty by now, so a reload would reset all its settings, permissions included.
 fn check_rereadable(sources: &Sources) -> Result<(), ConfigErrors> {
     let is_pipe = |path: &&PathBuf| path.metadata().is_ok_and(|metadata| metadata.file_type().is_fifo());
     let Some(path) = sources.file.as_ref().filter(is_pipe) else { return Ok(()) };
@@ -347,8 +331,11 @@ mod tests {
     use super::*;
 
     fn config(sets: &[&str]) -> Config {
-        Config::load(Sources { sets: sets.iter().map(|set| (*set).to_owned()).collect(), ..Sources::default() })
-            .unwrap()
+        Config::load(
+            Sources { sets: sets.iter().map(|set| (*set).to_owned()).collect(), ..Sources::default() },
+            EXTENSIONS,
+        )
+        .unwrap()
     }
 
     #[test]
@@ -388,9 +375,14 @@ mod tests {
 
     #[test]
     fn new_sink_applies_while_its_tick_log_waits_for_a_restart() {
-        let new = config(&["tick_log.path=ticks", "sink=[{kind='http', what='quotes', url='http://127.0.0.1:1'}]"]);
-        let settings = Settings::of(&plan(&config(&[]), new).config).unwrap();
-        assert_eq!((settings.tick_log, settings.sinks.len()), (None, 1));
+        let sets = ["tick_log.path=ticks", "sink=[{kind='http', what='quotes', url='http://127.0.0.1:1'}]"];
+        let sources = Sources { sets: sets.map(str::to_owned).into(), ..Sources::default() };
+        let running = config(&[]);
+        let host = config::Host { extensions: EXTENSIONS, running: Some(&running), has_connect_hook: false };
+
+        let new = Config::load_with_app(sources, &host).0.unwrap();
+        let settings = new.extension::<tickwire_pipelines::settings::PipelineSettings>();
+        assert_eq!((&settings.tick_log, settings.sinks.len()), (&None, 1));
     }
 
     #[test]

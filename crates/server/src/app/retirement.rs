@@ -25,7 +25,7 @@ impl Server {
         Ok(())
     }
 
-    /// A room that nobody has used since the start stays in the folder. A member makes its home fetch the messages.
+    /// A room that nobody has used since the start stays in the data directory. A join makes its leader fetch the messages.
     pub(super) async fn join_saved_rooms(&self) -> Vec<RoomGuard> {
         let topics = loop {
             match self.persistence.saved_rooms().await {

@@ -5,7 +5,8 @@ use std::{mem::take, ops::Deref, sync::Arc};
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use tickwire_config::DevKey;
-use tickwire_custom::{Program, UserCode};
+use tickwire_custom::{CustomCode, Program};
+use tickwire_edge::EdgeNode;
 use tickwire_market::bars::BarsWorkers;
 use tickwire_node::{
     Node,
@@ -13,9 +14,7 @@ use tickwire_node::{
     operate::observe::{Departures, MemoryHistory, Observer},
     protocols::{feeds::RunningFeeds, http::longpoll::RemotePolls},
 };
-use tickwire_pubsub::Rules;
 use tickwire_runtime::opaque::Opaque;
-use tokio::sync::watch;
 
 use super::build::{
     lower::{Hooks, Plan},
@@ -32,9 +31,9 @@ pub(crate) struct Server {
     pub(super) development_key: Option<DevKey>,
     pub(super) program: Arc<Program>,
     /// `None` if the program adds nothing.
-    pub(super) user_code: Option<Arc<UserCode>>,
-    /// At an edge node, the rules that the core cluster sends.
-    pub(super) core_rules: Option<watch::Receiver<Option<Arc<Rules>>>>,
+    pub(super) custom_code: Option<Arc<CustomCode>>,
+    /// `None` in the core cluster.
+    pub(super) edge_node: Option<Arc<EdgeNode>>,
     /// The threads of the bars. The drain takes and joins them.
     pub(super) bars_workers: Mutex<Option<[BarsWorkers; 2]>>,
 }
@@ -47,7 +46,7 @@ impl Server {
         node: Arc<Node>,
         registry: &mut Registry,
         bars_workers: [BarsWorkers; 2],
-        user_code: Option<Arc<UserCode>>,
+        custom_code: Option<Arc<CustomCode>>,
     ) -> Self {
         node.persistence.set_rows(saved_rows(&node).into_iter().chain(take(&mut registry.rows)).collect());
         let extensions = take(&mut registry.extensions);
@@ -57,7 +56,7 @@ impl Server {
             feeds: Arc::clone(&feeds),
             extensions: extensions.iter().map(|extension| Arc::clone(extension) as _).collect(),
             admin: plan.admin,
-            program_version: user_code.as_ref().and(plan.program.version),
+            program_version: custom_code.as_ref().and(plan.program.version),
             memory: MemoryHistory::default(),
             departures: Departures::default(),
         });
@@ -69,8 +68,8 @@ impl Server {
             remote_polls: Arc::default(),
             development_key: plan.development_key.cloned(),
             program: Arc::clone(&plan.program),
-            user_code,
-            core_rules: hooks.site.as_ref().map(|site| site.rules()),
+            custom_code,
+            edge_node: hooks.edge_node.clone(),
             bars_workers: Mutex::new(Some(bars_workers)),
         };
         server.workers.route(server.router(&server.settings.load()));

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use tickwire_edge::relay::RelayedTopicType;
 use tickwire_presence::Presence;
 use tickwire_topics::{
     aggregates::{DerivedTopicType, DerivedTopics},
@@ -34,21 +33,19 @@ pub(super) fn catalog(
         Arc::new(BookTopicType::start(market, &runtime.pubsub, &runtime.lifecycle)),
         SymbolCountTopicType::start(quotes, &runtime.pubsub, &runtime.lifecycle),
     ];
-    let relayed_at_site = |topic_type: Arc<dyn TopicType>| match &hooks.site {
-        Some(site) if !topic_type.has_copies_at_sites() => {
-            Arc::new(RelayedTopicType { topic_type, site: Arc::clone(site) })
-        }
-        _ => topic_type,
+    let relayed_at_edge = |topic_type: Arc<dyn TopicType>| match &hooks.edge_node {
+        Some(edge_node) => edge_node.relay(topic_type),
+        None => topic_type,
     };
     let rooms = Arc::new(RoomTopicType { rooms: Arc::clone(rooms), is_single_node: runtime.peers.is_single_node() });
     let entries = EntryTopicTypes {
         tickers: Arc::new(TickerTopicType(market.clone())),
         states: Arc::clone(&hooks.states),
         events: Arc::clone(&rooms) as _,
-        rooms: relayed_at_site(rooms),
+        rooms: relayed_at_edge(rooms),
         occupancy: Arc::new(OccupancyTopicType(presence.clone())),
         messages: Arc::clone(&hooks.messages),
     };
-    let named = named.into_iter().chain(hooks.topic_types.clone()).map(relayed_at_site).collect();
+    let named = named.into_iter().chain(hooks.topic_types.clone()).map(relayed_at_edge).collect();
     Catalog { market: market.clone(), entries, named }
 }

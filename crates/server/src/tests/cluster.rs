@@ -63,7 +63,8 @@ impl TestCluster {
                 .to_owned(),
         ];
         let sets = own.into_iter().chain(sets.iter().map(|set| (*set).to_owned())).collect();
-        let config = Config::load(Sources { sets, ..Sources::default() }).unwrap_or_else(|errors| panic!("{errors}"));
+        let config = Config::load(Sources { sets, ..Sources::default() }, crate::EXTENSIONS)
+            .unwrap_or_else(|errors| panic!("{errors}"));
         // Another test of this process may have been first.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let id = NodeId::new(&format!("n{number}"), number + 1);

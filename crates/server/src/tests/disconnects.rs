@@ -49,7 +49,8 @@ async fn edge_node_gets_the_disconnects_that_overflow_the_queue_of_its_link() {
         "drain.delay=0s".to_owned(),
         "drain.spread=0s".to_owned(),
     ]);
-    let app = App::build(Config::load(Sources { sets, ..Sources::default() }).unwrap()).await.unwrap();
+    let app =
+        App::build(Config::load(Sources { sets, ..Sources::default() }, crate::EXTENSIONS).unwrap()).await.unwrap();
     let edge = Arc::clone(app.node());
     let bursts = async {
         // The first two show that the edge node has caught up, and that it now relies on its link.

@@ -32,7 +32,8 @@ async fn app(expires: Option<u64>) -> (App, MarketServiceClient<Router>) {
         r#"channel=[{"pattern":"ticker:*","kind":"ticker"},{"pattern":"room:*","kind":"room","join":"token"},{"pattern":"doc:*","kind":"doc"}]"#,
     ];
     let sets = sets.map(str::to_owned).to_vec();
-    let mut config = Config::load(Sources { sets, ..Sources::default() }).unwrap_or_else(|errors| panic!("{errors}"));
+    let mut config = Config::load(Sources { sets, ..Sources::default() }, crate::EXTENSIONS)
+        .unwrap_or_else(|errors| panic!("{errors}"));
     config.auth.keys[0].expires = expires;
     let app = App::build(config).await.unwrap();
     let client = MarketServiceClient::new(app.grpc_router()).max_encoding_message_size(64 << 20);

@@ -1,10 +1,6 @@
 //! Tests of the HTTP API on a node that is built but does not run, so that its parts can be manipulated.
 
-use axum::{
-    Router,
-    body::Body,
-    http::{Request},
-};
+use axum::{Router, body::Body, http::Request};
 use http_body_util::BodyExt as _;
 use serde_json::{Value, json};
 use tickwire_config::{Config, Sources};
@@ -29,7 +25,8 @@ async fn app_with(more: &[&str]) -> App {
         r#"channel=[{"pattern":"ticker:*","kind":"ticker"},{"pattern":"room:*","kind":"room"}]"#,
     ];
     let sets = sets.iter().chain(more).map(|set| (*set).to_owned()).collect();
-    let config = Config::load(Sources { sets, ..Sources::default() }).unwrap_or_else(|errors| panic!("{errors}"));
+    let config = Config::load(Sources { sets, ..Sources::default() }, crate::EXTENSIONS)
+        .unwrap_or_else(|errors| panic!("{errors}"));
     App::build(config).await.unwrap()
 }
 

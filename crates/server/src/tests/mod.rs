@@ -2,6 +2,7 @@
 
 mod aggregates;
 pub(crate) mod cluster;
+mod config;
 mod disconnects;
 mod grpc;
 mod http;

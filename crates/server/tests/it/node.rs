@@ -56,7 +56,8 @@ impl TestNode {
             format!("channel={channels}"),
         ];
         let sets = own.into_iter().chain(sets.iter().map(|set| (*set).to_owned())).collect();
-        let config = Config::load(Sources { sets, ..Sources::default() }).unwrap_or_else(|errors| panic!("{errors}"));
+        let config = Config::load(Sources { sets, ..Sources::default() }, tickwire_server::EXTENSIONS)
+            .unwrap_or_else(|errors| panic!("{errors}"));
         // Another test in this process may have installed it already.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let app = App::build(config.clone()).await.unwrap();

@@ -229,7 +229,10 @@ fn signed(name: &str) -> String {
     let key = SigningKey::from_pem(key_file(&format!("{name}.pem")).as_bytes()).unwrap();
     let grant = Grant { user: "ann".to_owned(), allow: vec![], publish: None, ttl: MINUTE };
     let signer = Signer::Key { key: &key, kid: Some(name) };
-    let config = Config::load(Sources { sets: vec![ISSUER.to_owned(), AUDIENCE.to_owned()], ..Sources::default() });
+    let config = Config::load(
+        Sources { sets: vec![ISSUER.to_owned(), AUDIENCE.to_owned()], ..Sources::default() },
+        tickwire_server::EXTENSIONS,
+    );
     mint_with(signer, &config.unwrap().auth.jwt, &grant, unix_now()).unwrap()
 }
 

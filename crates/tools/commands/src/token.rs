@@ -7,7 +7,8 @@ use std::{
 
 use serde_json::{Value, json};
 use tickwire_auth::{Grant, Pattern, Signer, SigningKey, TokenAlgorithm, mint_with_claims, unix_now};
-use tickwire_config::{DevKey, JwtConfig, Secret, read_bounded};
+use tickwire_config::{DevKey, JwtConfig, Secret};
+use tickwire_trust::read_bounded;
 
 use crate::{
     config::ConfigArgs,

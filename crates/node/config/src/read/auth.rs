@@ -27,7 +27,7 @@ use crate::{
 const API_KEY_BYTES: usize = 16;
 
 /// The settings that [`AuthConfig`] does not have.
-pub(super) struct Rights {
+pub(super) struct AuthDetails {
     pub(super) script: Option<Arc<str>>,
     pub(super) jwks_tls: ClientTls,
     pub(super) site_keys: BTreeMap<String, SiteKey>,
@@ -39,24 +39,34 @@ pub(super) struct Rights {
 }
 
 /// `is_restricted` tells whether something outside this table, such as a delay, withholds prices from some clients.
-pub(super) fn auth(s: &Section<'_>, is_restricted: bool) -> (AuthConfig, Rights) {
+/// `was_closed` tells whether the running node keeps them from visitors.
+pub(super) fn auth(s: &Section<'_>, is_restricted: bool, was_closed: bool) -> (AuthConfig, AuthDetails) {
     let publish = s.choice("publish", PublishMode::Key, &[("key", PublishMode::Key), ("open", PublishMode::Open)]);
-    let script = super::logic::guard(s);
+    let script = super::channel::guard(s);
     let (mut licence_claims, rsa_algorithms, jwt, jwks_tls) = s.section("jwt", |s| {
         let licence_claims = jwt::licence_claims(s);
         let rsa_algorithms = jwt::rsa_algorithms(s);
-        let jwt = s.field(|it| &it.auth.jwt, jwt::jwt);
+        let jwt = jwt::jwt(s);
         let tls = super::client_tls::for_https(s, "jwks_url", &jwt.jwks_url);
         (licence_claims, rsa_algorithms, jwt, tls)
     });
     licence_claims.roles = roles::roles(s);
 
     // Grants and delays would restrict nothing if a visitor got the same prices without them.
-    let has_readers = s.peek_list("key").iter().any(|key| key.get("allow").is_some() && key.get("scopes").is_none());
-    let is_restricted =
-        is_restricted || has_readers || has_token_keys(&jwt) || licence_claims.grants_topics() || script.is_some();
+    let is_restricted = is_restricted
+        || has_reader_keys(s)
+        || has_token_keys(&jwt)
+        || licence_claims.grants_topics()
+        || script.is_some();
     let (anonymous, is_anonymous_write_set) = s.section("anonymous", |a| {
-        (AnonymousRights { read: a.value("read", !is_restricted), write: a.value("write", false) }, a.has("write"))
+        // Whoever removes a leaked secret does not mean to publish the prices. Refusing the reload would keep that secret.
+        if was_closed && !is_restricted && !a.has("read") {
+            a.warn("read", "is not set, so prices stay closed to visitors until a restart; set it to true or false");
+        }
+        (
+            AnonymousRights { read: a.value("read", !is_restricted && !was_closed), write: a.value("write", false) },
+            a.has("write"),
+        )
     });
 
     let mut keys: Vec<ApiKeyConfig> = Vec::new();
@@ -78,7 +88,7 @@ pub(super) fn auth(s: &Section<'_>, is_restricted: bool) -> (AuthConfig, Rights)
     });
     (
         AuthConfig { publish, anonymous, keys, jwt },
-        Rights {
+        AuthDetails {
             script,
             jwks_tls,
             site_keys,
@@ -91,14 +101,19 @@ pub(super) fn auth(s: &Section<'_>, is_restricted: bool) -> (AuthConfig, Rights)
     )
 }
 
+/// Whether an API key of `[auth]` reads only the topics that it lists.
+pub(super) fn has_reader_keys(s: &Section<'_>) -> bool {
+    s.peek_list("key").iter().any(|key| key.get("allow").is_some() && key.get("scopes").is_none())
+}
+
 /// A warning if DTLS clients may be unable to use the keys of devices. Those are the keys without scopes, and the binary ones.
-pub(super) fn dtls_warning(auth: &AuthConfig, rights: &Rights) -> Option<String> {
-    let has_scope = |key: &ApiKeyConfig| !key.scopes.is_empty() || rights.site_keys.contains_key(&key.name);
-    let encodings = &rights.psk_encodings;
+pub(super) fn dtls_warning(auth: &AuthConfig, details: &AuthDetails) -> Option<String> {
+    let has_scope = |key: &ApiKeyConfig| !key.scopes.is_empty() || details.site_keys.contains_key(&key.name);
+    let encodings = &details.psk_encodings;
     encodings.length_warning(auth.keys.iter().filter(|key| !has_scope(key) || encodings.hex.contains(&key.name)))
 }
 
-/// Adds the key's lists to `site_keys` or `reader_keys`, and its encoding to `psk_encodings`, even if the secret is masked.
+/// Adds the key's lists to `site_keys` or `reader_keys`, and its encoding to `psk_encodings`.
 fn api_key(
     s: &Section<'_>,
     site_keys: &mut BTreeMap<String, SiteKey>,
@@ -113,7 +128,7 @@ fn api_key(
     if is_binary {
         psk_encodings.hex.extend(name.clone());
     }
-    // Programs match on `Scope`, so it cannot get another variant. `None` stands for the scope `edge`.
+    // `None` stands for `edge`, which permits no request. It makes the key that of an edge location.
     let read_scope = |name: &String| match name.as_str() {
         "publish" => Ok(Some(Scope::Publish)),
         "admin" => Ok(Some(Scope::Admin)),
@@ -127,8 +142,8 @@ fn api_key(
         |node| Vec::<String>::read(node)?.iter().map(read_scope).collect(),
         |scopes: &Vec<Option<Scope>>| scopes.iter().map(name_of).collect::<Vec<_>>().to_toml(),
     );
-    let is_site = scopes.iter().flatten().any(Option::is_none);
-    if is_site && scopes.iter().flatten().any(Option::is_some) {
+    let is_edge_key = scopes.iter().flatten().any(Option::is_none);
+    if is_edge_key && scopes.iter().flatten().any(Option::is_some) {
         s.problem(
             "scopes",
             "has \"edge\" and another scope, which would not be limited; give the edge location its own key",
@@ -141,8 +156,8 @@ fn api_key(
         );
     }
     let expires = s.option_by("expires", |node| unix_seconds(&node.describe()), |seconds| show_time(*seconds));
-    if is_site {
-        site_keys.extend(name.clone().zip(Some(super::edge::site_key(s))));
+    if is_edge_key {
+        site_keys.extend(name.clone().zip(Some(super::edge_key::edge_key(s))));
     } else {
         reader_keys.extend(name.clone().zip(reader_topics(s, scopes.is_some())));
     }
@@ -150,7 +165,7 @@ fn api_key(
         s.problem("name", "is missing; set the name of the key for the logs");
     }
     if !s.has("secret") && !s.has("secret_file") {
-        s.on_load(|| s.problem("secret", "is missing; create one with: openssl rand -hex 32"));
+        s.problem("secret", "is missing; create one with: openssl rand -hex 32");
     }
     let scopes = scopes.into_iter().flatten().flatten().collect();
     Some(ApiKeyConfig { name: name?, secret: secret?, scopes, expires })
@@ -163,7 +178,7 @@ fn reader_topics(s: &Section<'_>, has_scopes: bool) -> Option<Arc<[Pattern]>> {
         s.problem(list, "applies only to the key of an edge location; add scopes = [\"edge\"], or remove it");
     }
 
-    let allow = s.if_present("allow", || s.option_by("allow", super::edge::topics, Vec::to_toml))?;
+    let allow = s.if_present("allow", || s.option_by("allow", super::edge_key::topics, Vec::to_toml))?;
     if has_scopes {
         s.problem("allow", "cannot limit a key with scopes, which reads all topics; remove one of the two");
     }
@@ -172,7 +187,7 @@ fn reader_topics(s: &Section<'_>, has_scopes: bool) -> Option<Arc<[Pattern]>> {
 
 /// Reads the secret of an API key, and whether `psk_encoding` makes it a binary key.
 pub(super) fn key_secret(s: &Section<'_>) -> (Option<Secret>, bool) {
-    let secret = s.on_load(|| s.secret("secret", API_KEY_BYTES)).flatten().map(also_trimmed);
+    let secret = s.secret("secret", API_KEY_BYTES).map(also_trimmed);
     if secret.as_ref().is_some_and(has_several_lines) {
         s.warn("secret", "has several lines, so no HTTP or gRPC client can send it; keep only one");
     }

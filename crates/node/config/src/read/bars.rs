@@ -27,18 +27,16 @@ pub(super) fn bars(
     });
     let mut prices = prices(s);
     prices.share_prices_with_copies(delays);
-    let calendar = s.field(
-        |it| &it.bars.calendar,
-        |s| {
-            let mut calendar = calendar(s, instruments)?;
-            // An edge node learns the delays later, from the core cluster.
-            if is_edge || !delays.is_empty() {
-                calendar.share_hours_with_copies();
-            }
-            Some(Arc::new(calendar))
-        },
-    );
-    (BarsSettings { ages, calendar }, prices)
+
+    let mut calendar = calendar(s, instruments);
+    // An edge node learns the delays later, from the core cluster.
+    if let Some(calendar) = &mut calendar
+        && (is_edge || !delays.is_empty())
+    {
+        calendar.share_hours_with_copies();
+    }
+
+    (BarsSettings { ages, calendar: calendar.map(Arc::new) }, prices)
 }
 
 fn prices(s: &Section<'_>) -> BarPrices {

@@ -42,11 +42,11 @@ impl Groups {
     pub(super) fn add_to(
         self,
         rules: &mut Vec<ChannelRule>,
-        rights: AnonymousRights,
+        anonymous: AnonymousRights,
         gateways: Gateways,
     ) -> Vec<ChannelRule> {
         let mut all_added = Vec::new();
-        let market = self.has_market.then(|| tickers(rights));
+        let market = self.has_market.then(|| tickers(anonymous));
         for added in market.into_iter().chain(messages(gateways).filter(|_| self.has_devices)) {
             let hides = |rule: &ChannelRule| {
                 discriminant(&rule.kind) != discriminant(&added.kind) && is_catch_all_for(&rule.pattern, &added.pattern)
@@ -61,14 +61,14 @@ impl Groups {
     }
 }
 
-fn tickers(rights: AnonymousRights) -> ChannelRule {
-    let (join, _) = default_access(rights);
+fn tickers(anonymous: AnonymousRights) -> ChannelRule {
+    let (join, _) = default_access(anonymous);
     prefix_rule("ticker:", ChannelKind::Ticker, (join, Access::Nobody))
 }
 
 /// On a node with devices, topics of any other name are messages for clients with a token.
 fn messages(gateways: Gateways) -> impl Iterator<Item = ChannelRule> {
-    let is_needed = gateways.has_devices() || gateways.has_site_messages;
+    let is_needed = (gateways.has_mqtt || gateways.has_coap || gateways.has_own_ports) || gateways.has_site_messages;
     let rule = |prefix| {
         prefix_rule(prefix, ChannelKind::Topic { offline_messages: OFFLINE_MESSAGES }, (Access::Token, Access::Token))
     };
@@ -79,7 +79,7 @@ fn prefix_rule(prefix: &str, kind: ChannelKind, (join, write): (Access, Access))
     ChannelRule { pattern: Pattern::Prefix(prefix.into()), kind, join, write, presence: false }
 }
 
-/// The topics of the example pages. Everybody may use them, and other entries do not apply to them.
+/// The topics of the example pages. Everybody may use them, and other rules do not apply to them.
 pub(super) fn example_channels() -> Vec<ChannelRule> {
     let key = |pattern: &str, write, ttl| KeyConfig {
         pattern: pattern.parse().expect("a prefix with a `*` at its end is a valid pattern"),

@@ -39,45 +39,43 @@ pub(super) struct Gateways {
     pub(super) has_mqtt: bool,
     pub(super) has_coap: bool,
     pub(super) has_own_ports: bool,
-    /// Whether a site may send the messages of its devices.
+    /// Whether an edge location may send the messages of its devices.
     pub(super) has_site_messages: bool,
 }
 
-impl Gateways {
-    /// Whether devices connect to this node.
-    pub(super) fn has_devices(self) -> bool {
-        self.has_mqtt || self.has_coap || self.has_own_ports
-    }
-}
-
-/// All `[[channel]]` entries.
+/// All channel rules.
 #[derive(Default)]
 pub(super) struct Channels {
-    /// The entries of the kind `app`.
-    pub(super) own: Vec<ChannelRule>,
-    /// The other entries, and the built-in ones that apply.
+    /// The rules of the kind `app`.
+    pub(super) custom: Vec<ChannelRule>,
+    /// The other rules, and the built-in ones that apply.
     pub(super) rules: Vec<ChannelRule>,
-    /// The scripts, by the pattern of their entry.
+    /// The scripts, by the pattern of their rule.
     pub(super) guards: BTreeMap<String, Arc<str>>,
     /// The built-in rules that join a list of the operator although no source sets `topics.built_in`.
     pub(super) unrequested: Vec<ChannelRule>,
-    /// Whether `rules` has entries of the operator.
-    pub(super) has_entries: bool,
+    /// Whether `rules` has rules of the operator.
+    pub(super) has_operator_rules: bool,
+}
+
+/// Reads the name of a script in the key `logic` of `[auth]` or of a `[[channel]]`. The extension for scripts checks it.
+pub(super) fn guard(s: &Section<'_>) -> Option<Arc<str>> {
+    s.option::<String>("logic").map(Arc::from)
 }
 
 /// Who may join and who may write, unless a rule says otherwise.
-pub fn default_access(rights: AnonymousRights) -> (Access, Access) {
+pub fn default_access(anonymous: AnonymousRights) -> (Access, Access) {
     let access = |anyone| if anyone { Access::Anyone } else { Access::Token };
-    (access(rights.read), access(rights.write))
+    (access(anonymous.read), access(anonymous.write))
 }
 
 /// Warns if the key `join` or `write` gives anonymous clients a permission that `auth.anonymous` denies them.
-pub(super) fn warn_if_opened(s: &Section<'_>, rights: AnonymousRights, topics: &str, join: Access, write: Access) {
+pub(super) fn warn_if_opened(s: &Section<'_>, anonymous: AnonymousRights, topics: &str, join: Access, write: Access) {
     // Public copies on a locked server are the purpose of delayed data.
     let are_copies = topics.strip_prefix(TICKER_PREFIX).is_some_and(|symbols| symbols.starts_with(COPY_PREFIX));
-    let may_read = rights.read || are_copies;
+    let may_read = anonymous.read || are_copies;
 
-    for (key, access, verb, is_open) in [("join", join, "read", may_read), ("write", write, "write", rights.write)] {
+    for (key, access, verb, is_open) in [("join", join, "read", may_read), ("write", write, "write", anonymous.write)] {
         if access == Access::Anyone && !is_open {
             let effect =
                 format!("lets clients without a token {verb} {topics}, although auth.anonymous.{verb} is false");
@@ -86,17 +84,20 @@ pub(super) fn warn_if_opened(s: &Section<'_>, rights: AnonymousRights, topics: &
     }
 }
 
-pub(super) fn channels(root: &Section<'_>, rights: AnonymousRights, gateways: Gateways, groups: Groups) -> Channels {
+pub(super) fn channels(root: &Section<'_>, anonymous: AnonymousRights, gateways: Gateways, groups: Groups) -> Channels {
     let mut channels = Channels::default();
     let mut patterns = HashSet::new();
     root.sections("channel", |s| {
         let pattern = pattern(s);
         let kind = s.kind();
-        let is_own = kind.as_deref() == Some("app");
-        let (rule, guard) =
-            if is_own { (own_channel(s, pattern)?, None) } else { channel(s, pattern, kind.as_deref(), rights)? };
+        let is_custom = kind.as_deref() == Some("app");
+        let (rule, guard) = if is_custom {
+            (custom_channel(s, pattern)?, None)
+        } else {
+            channel(s, pattern, kind.as_deref(), anonymous)?
+        };
         let pattern = rule.pattern.to_string();
-        warn_if_opened(s, rights, &pattern, rule.join, rule.write);
+        warn_if_opened(s, anonymous, &pattern, rule.join, rule.write);
         if patterns.contains(&pattern) {
             s.problem(
                 "pattern",
@@ -105,7 +106,7 @@ pub(super) fn channels(root: &Section<'_>, rights: AnonymousRights, gateways: Ga
                     rule.pattern.to_toml()
                 ),
             );
-        } else if let Some(wider) = wider_patterns(&pattern).find(|wider| !is_own && patterns.contains(wider)) {
+        } else if let Some(wider) = wider_patterns(&pattern).find(|wider| !is_custom && patterns.contains(wider)) {
             let cure = "move this rule above that one";
             s.warn(
                 "pattern",
@@ -114,16 +115,16 @@ pub(super) fn channels(root: &Section<'_>, rights: AnonymousRights, gateways: Ga
         }
         channels.guards.extend(guard.map(|script| (pattern.clone(), script)));
         patterns.insert(pattern);
-        let list = if is_own { &mut channels.own } else { &mut channels.rules };
+        let list = if is_custom { &mut channels.custom } else { &mut channels.rules };
         list.push(rule);
         Some(())
     });
-    channels.has_entries = !channels.rules.is_empty();
+    channels.has_operator_rules = !channels.rules.is_empty();
 
-    let added = groups.add_to(&mut channels.rules, rights, gateways);
-    // The entries of custom channels say nothing about other topics, but an empty list does.
-    let has_list = channels.has_entries || (root.has("channel") && channels.own.is_empty());
-    if has_list && !root.has_within("topics", "built_in") {
+    let added = groups.add_to(&mut channels.rules, anonymous, gateways);
+    // The rules of custom channels say nothing about other topics, but an empty list does.
+    let has_list = channels.has_operator_rules || (root.has("channel") && channels.custom.is_empty());
+    if has_list && root.peek_within("topics", "built_in").is_none() {
         channels.unrequested = added;
     }
     channels
@@ -202,8 +203,8 @@ fn pattern(s: &Section<'_>) -> Option<Pattern> {
     pattern
 }
 
-/// An entry of the kind `app`. [`ChannelKind`] cannot get another variant, so these entries have their own list.
-fn own_channel(s: &Section<'_>, pattern: Option<Pattern>) -> Option<ChannelRule> {
+/// A rule of the kind `app`. Custom code defines its topics, so it only adds permissions, and has a list of its own.
+fn custom_channel(s: &Section<'_>, pattern: Option<Pattern>) -> Option<ChannelRule> {
     let join = s.choice("join", Access::Token, &ACCESS[..2]);
     let write = s.choice("write", Access::Token, &ACCESS);
     let presence = s.value("presence", false);
@@ -217,7 +218,7 @@ impl ChannelRule {
         earlier.iter().any(|rule| rule.pattern.matches(&names))
     }
 
-    /// The rule of an own channel without an entry. Its broadcasts follow the rules of a room without a history.
+    /// The rule of a custom channel that the file does not name. Its broadcasts follow the rules of a room without a history.
     pub fn of_own_channel(pattern: Pattern) -> Self {
         let kind =
             ChannelKind::Room { broadcast: Vec::new(), echo: Vec::new(), history: 0, history_keep: HISTORY_KEEP };
@@ -230,9 +231,9 @@ fn channel(
     s: &Section<'_>,
     pattern: Option<Pattern>,
     kind: Option<&str>,
-    rights: AnonymousRights,
+    anonymous: AnonymousRights,
 ) -> Option<(ChannelRule, Option<Arc<str>>)> {
-    let (join, write) = default_access(rights);
+    let (join, write) = default_access(anonymous);
     // Occupancy reveals the names of topics, so it needs a token by default.
     let join = if kind == Some("occupancy") { Access::Token } else { join };
     // A state can belong to servers and scripts alone.
@@ -291,7 +292,7 @@ fn channel(
     let presence = kind != ChannelKind::Occupancy && s.value("presence", false);
     let mut guard = None;
     if s.has("logic") && matches!(kind, ChannelKind::Room { .. } | ChannelKind::State(_)) {
-        guard = super::logic::guard(s);
+        guard = self::guard(s);
     } else if s.has("logic") {
         s.option::<String>("logic");
         s.problem(

@@ -6,7 +6,7 @@ use tickwire_market::{Delays, Instruments, Symbol, TICKER_PREFIX, names_copies};
 use tickwire_pubsub::Pattern;
 
 use super::{DAY, Section, default_access, secs};
-use crate::{Access, Config, Settings, units::parse_duration};
+use crate::{Access, Config, units::parse_duration};
 
 const KEY: &str = "market.delay";
 const EXCHANGE_KEY: &str = "market.exchange_delay";
@@ -47,21 +47,18 @@ fn length(name: &str, delay: &str) -> Result<Duration, String> {
 }
 
 /// Refuses a delay that cannot work, or that protects nothing.
-pub(super) fn check(root: &Section<'_>, config: &Config, settings: &Settings, instruments: &Instruments) {
-    check_exchanges(root, settings, instruments);
-    let Some(longest) = settings.delays.lengths().pop_last() else { return };
-    let key = if settings.delays.rules().is_empty() { EXCHANGE_KEY } else { KEY };
-    match &settings.tick_log {
-        _ if settings.edge.is_some() => {
-            return root.problem(key, "is not possible with [edge]: the core cluster sets the delays");
-        }
-        None => root.problem(key, "needs tick_log.path, because the delayed ticks wait in the tick log"),
-        Some(log) if log.keep < 2 * longest => {
-            root.problem(key, "needs a tick_log.keep of at least twice the longest delay")
-        }
-        Some(_) => {}
+pub(super) fn check(root: &Section<'_>, config: &Config) {
+    let Config { delays, instruments, .. } = config;
+    check_exchanges(root, config, instruments);
+    if delays.lengths().is_empty() {
+        return;
     }
-    if let Some(symbols) = public_original(config, &settings.delays.for_instruments(instruments), instruments) {
+
+    let key = config.delay_key();
+    if config.is_edge {
+        return root.problem(key, "is not possible with [edge]: the core cluster sets the delays");
+    }
+    if let Some(symbols) = public_original(config, &delays.for_instruments(instruments), instruments) {
         let cure = "give these tickers a [[channel]] rule with join = \"token\", or set their delay to \"off\"";
         root.problem(
             key,
@@ -70,10 +67,17 @@ pub(super) fn check(root: &Section<'_>, config: &Config, settings: &Settings, in
     }
 }
 
+impl Config {
+    /// The setting to name in a message about the delays.
+    pub fn delay_key(&self) -> &'static str {
+        if self.delays.rules().is_empty() { EXCHANGE_KEY } else { KEY }
+    }
+}
+
 /// Reports the rules that would silently apply to no symbol.
-fn check_exchanges(root: &Section<'_>, settings: &Settings, instruments: &Instruments) {
+fn check_exchanges(root: &Section<'_>, config: &Config, instruments: &Instruments) {
     let is_exchange = |name: &str| instruments.iter().any(|(_, it)| it.exchange.eq_ignore_ascii_case(name));
-    for (pattern, _) in settings.delays.rules() {
+    for (pattern, _) in config.delays.rules() {
         if let Pattern::Exact(name) = pattern
             && instruments.named(name).is_none()
             && is_exchange(name)
@@ -82,8 +86,8 @@ fn check_exchanges(root: &Section<'_>, settings: &Settings, instruments: &Instru
         }
     }
 
-    let exchanges = settings.delays.exchanges();
-    if !exchanges.is_empty() && settings.instruments_file.is_none() {
+    let exchanges = config.delays.exchanges();
+    if !exchanges.is_empty() && config.instruments_file.is_none() {
         return root
             .problem(EXCHANGE_KEY, "needs market.instruments, whose column `exchange` says where a symbol is listed");
     }

@@ -4,10 +4,10 @@ use std::{
     collections::{BTreeMap, HashMap, HashSet},
     num::NonZeroU32,
     path::{Path, PathBuf},
+    sync::Arc,
     time::Duration,
 };
 
-use tickwire_connectors::BrokerKind;
 use tickwire_feeds::{
     BookOptions, FeedConfig, FeedKind, LiveOptions, RestartPolicy, Scaled, Speed, Venue, WebSocketFeed,
     binance::BinanceConfig,
@@ -18,16 +18,10 @@ use tickwire_market::{
     FieldNames, Symbol,
     table::{Columns, TableError},
 };
-use tickwire_sources::SourceConfig;
-use tickwire_trust::ClientTls;
 
-use super::{
-    DAY, HOUR,
-    client_tls::client_tls,
-    secs,
-    source::{Surroundings, source},
-};
+use super::{DAY, HOUR, client_tls::client_tls, secs};
 use crate::{
+    Extension,
     layers::{Item, TreeNode},
     reader::Section,
     values::Setting,
@@ -36,65 +30,61 @@ use crate::{
 
 const KINDS: &str = "\"replay\", \"binance\", \"websocket\", \"simulated\", \"kafka\", \"nats\", \"rabbitmq\"";
 
-/// The entries, by the way in which a cluster runs them.
+/// The feeds of the core, by the way in which a cluster runs them.
 #[derive(Default)]
 pub(super) struct FeedEntries {
     /// Each node runs these for itself.
     pub(super) local: Vec<FeedConfig>,
     /// Those of them that publish order books, by name.
     pub(super) books: BTreeMap<String, BookOptions>,
-    /// Those of them that read Binance, by name.
-    pub(super) live: BTreeMap<String, LiveSettings>,
-    /// The nodes share the partitions of these.
-    pub(super) sources: Vec<SourceConfig>,
     /// One node runs each of these.
-    pub(super) venues: Vec<VenueSettings>,
+    pub(super) venues: BTreeMap<String, Arc<Venue>>,
 }
 
-pub(super) fn feeds(root: &Section<'_>, mut surroundings: Surroundings<'_>) -> FeedEntries {
+/// Of a feed whose kind an extension reads, only the name is read here.
+pub(super) fn feeds(root: &Section<'_>, field_names: &FieldNames, extensions: &[Extension]) -> FeedEntries {
     let mut names = HashSet::new();
     let mut feeds = FeedEntries::default();
+    let mut venues = Vec::new();
     let mut writers = Writers::default();
+
     root.sections("feed", |s| {
         let kind = s.kind();
         let is_venue = kind.as_deref() == Some(WebSocketFeed::KIND);
         let profile = is_venue.then(|| profile(s));
         let name = s.value("name", profile.as_deref().and_then(file_stem).or(kind.clone()).unwrap_or_default());
+        let is_of_extension = |kind| extensions.iter().any(|extension| extension.feed_kinds.contains(&kind));
+
         if let Some(profile) = profile {
-            let venue = venue(s, name.clone(), profile, surroundings.field_names);
-            s.on_load(|| check_venue(s, &venue, &feeds.venues, &mut writers));
-            feeds.venues.push(venue);
-        } else if let Some(broker) = kind.as_deref().and_then(BrokerKind::named) {
-            feeds.sources.push(source(s, broker, name.clone(), &mut surroundings));
-        } else {
-            feeds.books.extend(books(s, kind.as_deref()).map(|options| (name.clone(), options)));
-            if kind.as_deref() == Some("binance") {
-                let live = live(s);
-                if let Some(Err((key, problem))) = s.on_load(|| live.load()) {
-                    s.problem(key, problem);
-                }
-                feeds.live.insert(name.clone(), live);
-            }
-            let feed = s.on_load(|| feed(s, kind, name.clone())).flatten();
-            // A table comes after the keys around it, so that the settings can be shown as a file.
-            if let Some(live) = feeds.live.get_mut(&name) {
-                live.tls = s.section("tls", client_tls);
-            }
-            let feed = feed?;
-            if let FeedKind::Binance(binance) = &feed.kind {
-                writers.add(s, &name, binance.symbols.values());
-                if let Some(Err(problem)) = feeds.books.get(&name).map(|options| binance.snapshot_url(options)) {
-                    s.problem("books", problem);
-                }
-            }
-            feeds.local.push(feed);
+            let settings = venue(s, name.clone(), profile, field_names);
+            let venue = load_venue(s, &settings, &venues, &mut writers);
+            feeds.venues.extend(venue.map(|venue| (name.clone(), Arc::new(venue))));
+            venues.push(settings);
+        } else if !kind.as_deref().is_some_and(is_of_extension) {
+            feeds.add_local(s, kind, &name, &mut writers)?;
         }
+
         if !names.insert(name.clone()) {
             s.problem("name", format!("{} is also the name of an earlier [[feed]]; set a unique name", name.to_toml()));
         }
         Some(())
     });
     feeds
+}
+
+impl FeedEntries {
+    fn add_local(&mut self, s: &Section<'_>, kind: Option<String>, name: &str, writers: &mut Writers) -> Option<()> {
+        self.books.extend(books(s, kind.as_deref()).map(|options| (name.to_owned(), options)));
+        let feed = feed(s, kind, name.to_owned())?;
+        if let FeedKind::Binance(binance) = &feed.kind {
+            writers.add(s, name, binance.symbols.values());
+            if let Some(Err(problem)) = self.books.get(name).map(|options| binance.snapshot_url(options)) {
+                s.problem("books", problem);
+            }
+        }
+        self.local.push(feed);
+        Some(())
+    }
 }
 
 /// The last live feed that publishes each symbol.
@@ -191,6 +181,7 @@ fn replay(s: &Section<'_>) -> Option<ReplayConfig> {
 }
 
 fn binance(s: &Section<'_>) -> BinanceConfig {
+    let options = live(s).load().map_err(|(key, problem)| s.problem(key, problem)).unwrap_or_default();
     let read_url = |node: &TreeNode| match String::read(node)? {
         url if url.starts_with("wss://") || url.starts_with("ws://") => Ok(url),
         _ => Err(format!("is not a WebSocket URL, for example {:?}", BinanceConfig::URL)),
@@ -198,7 +189,7 @@ fn binance(s: &Section<'_>) -> BinanceConfig {
     let url = s.value_by("url", BinanceConfig::URL.to_owned(), read_url, String::to_toml);
     let silence = s.between("silence", BinanceConfig::default().silence, secs(1), HOUR);
     let symbols = live_symbols(s, Some(BinanceConfig::default().symbols.into_values().collect()));
-    BinanceConfig { silence, symbols, ..BinanceConfig::of(&url, []) }
+    BinanceConfig { silence, symbols, options, ..BinanceConfig::of(&url, []) }
 }
 
 fn live(s: &Section<'_>) -> LiveSettings {
@@ -216,7 +207,7 @@ fn live(s: &Section<'_>) -> LiveSettings {
     LiveSettings {
         proxy: without_credentials("proxy"),
         proxy_file: without_credentials("proxy_file"),
-        tls: ClientTls::default(),
+        tls: s.section("tls", client_tls),
         clock_offset_max: s.between("clock_offset_max", usual_offset, secs(1), DAY * OFFSET_DAYS_MAX),
     }
 }
@@ -233,7 +224,7 @@ fn file_stem(path: &str) -> Option<String> {
 }
 
 fn venue(s: &Section<'_>, name: String, profile: String, field_names: &FieldNames) -> VenueSettings {
-    let mut venue = VenueSettings {
+    VenueSettings {
         name,
         profile,
         url: s.option("url"),
@@ -245,29 +236,31 @@ fn venue(s: &Section<'_>, name: String, profile: String, field_names: &FieldName
         scales: Scaled::ALL.map(|scaled| (scaled, s.string_map(scaled.key()))),
         live: live(s),
         field_names: field_names.clone(),
-    };
-    venue.live.tls = s.section("tls", client_tls);
-    venue
+    }
 }
 
-fn check_venue(s: &Section<'_>, settings: &VenueSettings, earlier: &[VenueSettings], writers: &mut Writers) {
+fn load_venue(
+    s: &Section<'_>,
+    settings: &VenueSettings,
+    earlier: &[VenueSettings],
+    writers: &mut Writers,
+) -> Option<Venue> {
     if let Some(VenueSettings { name, .. }) = earlier.iter().find(|other| other.has_same_account(settings)) {
         s.warn(
             "profile",
             format!("the feed {name:?} reads the same venue, and both together can exceed its limits; use one feed"),
         );
     }
-    match settings.load() {
-        Ok(venue) => {
-            writers.add(s, &settings.name, venue.symbols());
-            check_scales(s, settings, &venue);
-            if let Some(warning) = venue.status_warning() {
-                s.warn("profile", warning);
-            }
-        }
-        Err((key, problem)) if s.is_valid(key) => s.problem(key, problem),
-        Err(_) => {}
+
+    let loaded = settings.load().map_err(|(key, problem)| s.is_valid(key).then(|| s.problem(key, problem)));
+    let venue = loaded.ok()?;
+
+    writers.add(s, &settings.name, venue.symbols());
+    check_scales(s, settings, &venue);
+    if let Some(warning) = venue.status_warning() {
+        s.warn("profile", warning);
     }
+    Some(venue)
 }
 
 fn check_scales(s: &Section<'_>, settings: &VenueSettings, venue: &Venue) {
@@ -375,7 +368,7 @@ mod tests {
     fn load(columns: &str) -> Result<Config, String> {
         let feed = format!("feed=[{{kind = 'replay', path = 'ticks', columns = '{columns}'}}]");
         let sources = Sources { file: None, env: Vec::new(), sets: vec![feed] };
-        Config::load(sources).map_err(|errors| errors.to_string())
+        Config::load(sources, &[]).map_err(|errors| errors.to_string())
     }
 
     #[test]

@@ -23,7 +23,7 @@ pub(super) struct MemoryLimits {
 }
 
 pub(super) fn limits(s: &Section<'_>) -> (LimitsConfig, MemoryLimits) {
-    let limits = s.field(|it| &it.limits, client_limits);
+    let limits = client_limits(s);
     let memory = s.until_restart(|s| MemoryLimits {
         rooms: room_bounds(s, limits.outbox_bytes),
         process_bytes: s.auto("memory", Size(16 << 20), Size(1 << 44)).map(|size| size.0 as u64),
@@ -62,7 +62,7 @@ fn client_limits(s: &Section<'_>) -> LimitsConfig {
 fn room_bounds(s: &Section<'_>, outbox_bytes: usize) -> RoomBounds {
     /// Nodes send a history to each other in one message, which can have 64 MiB.
     const HISTORY_BYTES_MAX: usize = 32 << 20;
-    /// Version 0.3.0 kept this much whatever the outbox. A lower default would delete messages that it has saved.
+    /// A store can have histories of this size whatever the outbox, and a lower default would delete their messages.
     const DEFAULT_BYTES_MIN: usize = 256 << 10;
     let default = RoomBounds::default();
     let rooms_max = s.between("rooms", default.rooms_max, 1, 10_000_000);
@@ -74,7 +74,7 @@ fn room_bounds(s: &Section<'_>, outbox_bytes: usize) -> RoomBounds {
             "{} is more than {outbox}, which must hold a history for a joining client; raise that too",
             history.to_toml()
         );
-        s.on_load(|| s.problem("room_history_bytes", message));
+        s.problem("room_history_bytes", message);
     }
     let bytes_max = s.between("rooms_bytes", Size(default.bytes_max), Size(1 << 10), Size(1 << 40)).0;
     RoomBounds { rooms_max, bytes_max, room_bytes_max: history.0, ..default }

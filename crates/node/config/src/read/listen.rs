@@ -9,37 +9,29 @@ use crate::{
     values::Setting as _,
 };
 
-/// The ports that [`ListenConfig`] does not have.
-pub(super) struct OtherPorts {
-    pub(super) coap: Option<SocketAddr>,
-    pub(super) coaps: Option<SocketAddr>,
-    pub(super) own: Vec<OwnAddress>,
-}
-
-pub(super) fn listen(s: &Section<'_>) -> (ListenConfig, OtherPorts) {
+pub(super) fn listen(s: &Section<'_>) -> ListenConfig {
     let mut ports = Ports { s, taken: Vec::new() };
-    let read = |_: &_| ListenConfig {
+    let listen = ListenConfig {
         http: ports.with_default("http", 4000),
         grpc: ports.with_default("grpc", 4001),
         admin: ports.with_default("admin", 4040),
         mesh: ports.with_default("mesh", 4100),
         mqtt: ports.optional("mqtt"),
         mqtts: ports.optional("mqtts"),
-        tls: None,
+        coap: ports.optional("coap"),
+        coaps: ports.optional("coaps"),
+        custom: ports.custom(),
+        tls: s.section("tls", limits::tls),
     };
-    let mut listen = s.field(|it| &it.listen, read);
-    let others = OtherPorts { coap: ports.optional("coap"), coaps: ports.optional("coaps"), own: ports.own() };
-    s.on_load(|| {
-        listen.tls = s.section("tls", limits::tls);
-        let cure = "needs a certificate; set listen.tls.cert and listen.tls.key";
-        if others.own.iter().any(|port| port.has_tls) && listen.tls.is_none() {
-            s.problem("app_tls", format!("{cure}, or use listen.app without TLS"));
-        }
-        if listen.mqtts.is_some() && listen.tls.is_none() {
-            s.problem("mqtts", format!("{cure}, or use listen.mqtt without TLS"));
-        }
-    });
-    (listen, others)
+
+    let cure = "needs a certificate; set listen.tls.cert and listen.tls.key";
+    if listen.custom.iter().any(|port| port.has_tls) && listen.tls.is_none() {
+        s.problem("app_tls", format!("{cure}, or use listen.app without TLS"));
+    }
+    if listen.mqtts.is_some() && listen.tls.is_none() {
+        s.problem("mqtts", format!("{cure}, or use listen.mqtt without TLS"));
+    }
+    listen
 }
 
 /// Reads addresses, and refuses one that an earlier key has.
@@ -69,8 +61,8 @@ impl Ports<'_> {
         address
     }
 
-    /// The ports of own code. Those without TLS come first.
-    fn own(&mut self) -> Vec<OwnAddress> {
+    /// The custom listeners. Those without TLS come first.
+    fn custom(&mut self) -> Vec<OwnAddress> {
         let s = self.s;
         let mut ports = Vec::new();
         for has_tls in [false, true] {

@@ -45,8 +45,6 @@ pub(super) fn market(s: &Section<'_>) -> MarketConfig {
 /// `market.instruments`.
 pub(super) struct InstrumentsSetting {
     pub(super) path: PathBuf,
-    pub(super) columns: InstrumentColumns,
-    /// Empty unless the sources are being loaded.
     pub(super) file: InstrumentsFile,
 }
 
@@ -56,12 +54,11 @@ pub(super) fn instruments(s: &Section<'_>) -> Option<InstrumentsSetting> {
     let path = s.option::<PathBuf>(KEY);
     let columns = InstrumentColumns::new(&s.string_map(COLUMNS)).map_err(|message| s.problem(COLUMNS, message));
     let (path, columns) = path.zip(columns.ok().filter(|_| s.is_valid(COLUMNS)))?;
-    let file = s.on_load(|| read_instruments(&path, &columns).map_err(|message| s.problem(KEY, message)).ok());
-    let file = file.flatten().unwrap_or_default();
+    let file = read_instruments(&path, &columns).map_err(|message| s.problem(KEY, message)).unwrap_or_default();
     for warning in report(&path, &file) {
         s.warn(KEY, warning);
     }
-    Some(InstrumentsSetting { path, columns, file })
+    Some(InstrumentsSetting { path, file })
 }
 
 pub(super) fn field_names(s: &Section<'_>) -> FieldNames {

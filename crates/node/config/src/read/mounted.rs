@@ -4,18 +4,17 @@
 
 use std::{
     collections::HashMap,
-    fs::File,
-    io::Read as _,
+    fmt,
     path::{Path, PathBuf},
     sync::{Arc, LazyLock},
 };
 
-use tickwire_auth::{STRONG_SECRET_BYTES, files::is_transient};
+use tickwire_auth::STRONG_SECRET_BYTES;
 
-use super::{auth, bars, market};
+use super::{auth, bars, books, market};
 use crate::{
-    ApiKeyConfig, AuthConfig, Config, Entry, Origin, Secret, Settings, Sources, dev_key, entries,
-    layers::{Item, TreeNode, read_secret},
+    ApiKeyConfig, AuthConfig, Config, Entry, Extension, Host, Origin, Secret, Sources, dev_key,
+    layers::{Item, TreeNode, read_secret, read_secret_file},
     overrides::{key_of_file_variable, raw_value},
     reader::{Reader, Section},
 };
@@ -41,11 +40,28 @@ pub enum FileRole {
     ExpectedNodes,
 }
 
+/// The tables that must be read again when a mounted file changes what they mean. None of them has a secret.
+#[derive(Clone)]
+pub(crate) struct KeptSections(Arc<TreeNode>);
+
+impl KeptSections {
+    pub(super) fn of(root: &Section<'_>) -> Self {
+        let keep = |name: &str| Some((name.to_owned(), root.peek(name)?.clone()));
+        let tables = ["bars", "books", "channel", "market", "topics"].into_iter().filter_map(keep);
+        Self(Arc::new(TreeNode::new(Origin::Default, Item::Table(tables.collect()))))
+    }
+}
+
+impl fmt::Debug for KeptSections {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("KeptSections")
+    }
+}
+
 /// The settings in force with the present content of some files.
 #[derive(Debug)]
 pub struct Reread {
     pub config: Config,
-    pub settings: Settings,
     /// The files that are invalid, each with the cause and the effect.
     pub refused: HashMap<MountedFile, String>,
     pub warnings: Vec<String>,
@@ -56,11 +72,11 @@ pub struct Reread {
 impl MountedFile {
     /// The entries of a configuration mask the paths of secrets, so this reads the sources again. Pipes are left out, because they can be read only
     /// once. Blocks.
-    pub fn all(mut sources: Sources, settings: &Settings) -> Vec<Self> {
+    pub fn all(mut sources: Sources, config: &Config, extensions: &[Extension]) -> Vec<Self> {
         let is_pipe = |path: &Path| path.metadata().is_ok_and(|metadata| !metadata.is_file());
         sources.file.take_if(|path| is_pipe(path));
         sources.env.retain(|(name, path)| key_of_file_variable(name).is_none() || !is_pipe(path.as_ref()));
-        let (tree, _) = sources.clone().merged(&mut Vec::new(), &mut Vec::new());
+        let tree = sources.clone().merged(&Host { extensions, ..Host::default() }).tree;
         let file_of_variable = |origin: Origin| {
             let Origin::Env(variable) = origin else { return None };
             let found = sources.env.iter().find(|(name, _)| **name == *variable)?;
@@ -82,21 +98,16 @@ impl MountedFile {
                 s.sections("key", |s| add(s.secret_file("secret"), FileRole::ApiKey(s.value("name", String::new()))));
             });
         });
-        files.extend(settings.instruments_file.clone().map(|path| Self { path, role: FileRole::Instruments }));
+        files.extend(config.instruments_file.clone().map(|path| Self { path, role: FileRole::Instruments }));
         files.retain(|file| !is_pipe(&file.path));
         files
     }
 }
 
 /// Reads the files into a copy of the settings. Blocks.
-pub fn reread(config: &Config, settings: &Settings, files: &[MountedFile]) -> Reread {
-    let mut new = Reread {
-        config: config.clone(),
-        settings: settings.clone(),
-        refused: HashMap::new(),
-        warnings: Vec::new(),
-        has_new_key_list: false,
-    };
+pub fn reread(config: &Config, files: &[MountedFile]) -> Reread {
+    let mut new =
+        Reread { config: config.clone(), refused: HashMap::new(), warnings: Vec::new(), has_new_key_list: false };
     for file in files {
         let read = match file.role {
             FileRole::TokenSecret => new.read_token_secret(("secret_file", text(file.path.display()))),
@@ -143,12 +154,14 @@ fn unknown_secret(owner: &str) -> Secret {
 impl Reread {
     /// Operators revoke a secret by emptying, overwriting or deleting its file, so it must not outlive that.
     fn refuse(&mut self, file: &MountedFile, cause: &str) {
-        if File::open(&file.path).and_then(|mut it| it.read(&mut [0])).is_err_and(|error| is_transient(&error)) {
-            self.refused.insert(file.clone(), format!("its previous content stays in force: {cause}"));
-            return;
-        }
+        let content = match read_secret_file(&file.path) {
+            Err(error) if error.is_transient() => {
+                self.refused.insert(file.clone(), format!("its previous content stays in force: {cause}"));
+                return;
+            }
+            read => read.unwrap_or_default(),
+        };
 
-        let content = read_secret(&file.path.to_string_lossy()).unwrap_or_default();
         let is_gone =
             |secret: &Secret| content.lines().all(|line| line.trim().as_bytes() != secret.expose().trim_ascii());
         let revoke = |key: &mut ApiKeyConfig| key.secret = unknown_secret(&key.name);
@@ -192,17 +205,44 @@ impl Reread {
 
     fn read_key_list(&mut self, list: TreeNode) -> Result<(), String> {
         let tree = table([("auth", table([("key", list)]))]);
-        let ((auth, rights), entries) =
-            self.checked(&tree, |root| Some(root.section("auth", |s| auth::auth(s, false))))?;
+        let read = |s: &Section<'_>| (auth::auth(s, false, false), auth::has_reader_keys(s));
+        let (((auth, details), has_reader_keys), entries) =
+            self.checked(&tree, |root| Some(root.section("auth", read)))?;
         let is_of_key = |entry: &Entry| entry.key.starts_with("auth.key[");
         self.config.entries.retain(|entry| !is_of_key(entry));
         self.config.entries.extend(entries.into_iter().filter(is_of_key));
         self.config.auth.keys = auth.keys;
         self.has_new_key_list = true;
-        self.settings.site_keys = rights.site_keys;
-        self.settings.reader_keys = rights.reader_keys;
-        self.settings.psk_encodings = rights.psk_encodings;
+        self.config.site_keys = details.site_keys;
+        self.config.reader_keys = details.reader_keys;
+        self.config.psk_encodings = details.psk_encodings;
+
+        if has_reader_keys {
+            self.close_prices_by_default();
+        }
         Ok(())
+    }
+
+    /// A key that lists its topics would restrict nothing if a visitor got the same prices without it.
+    fn close_prices_by_default(&mut self) {
+        let config = &mut self.config;
+        let is_default = |entry: &Entry| entry.key == "auth.anonymous.read" && entry.origin == Origin::Default;
+        let Some(entry) = config.entries.iter_mut().find(|entry| is_default(entry)) else { return };
+        entry.value = Some(false.to_string());
+        config.auth.anonymous.read = false;
+
+        let tree = Arc::clone(&config.kept_sections.0);
+        let reader = Reader::default();
+        reader.root(&tree, |root| {
+            (_, config.books_join) = root.section("books", |s| books::books(s, config.auth.anonymous));
+            super::set_channel_rules(root, config);
+        });
+
+        for new in reader.finish().entries.into_iter().filter(|entry| !entry.needs_restart) {
+            if let Some(old) = config.entries.iter_mut().find(|old| old.key == new.key) {
+                *old = new;
+            }
+        }
     }
 
     fn read_key_secrets(&mut self, old: &Config, files: &[MountedFile]) {
@@ -211,7 +251,7 @@ impl Reread {
         for file in files {
             let FileRole::ApiKey(name) = &file.role else { continue };
             let Some(&place) = places.get(name) else { continue };
-            let encoding = if self.settings.psk_encodings.hex.contains(name) { "hex" } else { "text" };
+            let encoding = if self.config.psk_encodings.hex.contains(name) { "hex" } else { "text" };
             let tree = table([("secret_file", text(file.path.display())), ("psk_encoding", text(encoding))]);
             match self.checked(&tree, |s| auth::key_secret(s).0) {
                 Ok((secret, _)) if secret == old.auth.keys[place].secret => {}
@@ -230,29 +270,37 @@ impl Reread {
 
     /// Reads `[bars]` too, because the calendar must know the markets of the instruments.
     fn read_instruments(&mut self) -> Result<(), String> {
-        let needed = self
-            .config
-            .entries
-            .iter()
-            .filter(|it| it.key.starts_with("market.instrument") || it.key.starts_with("bars."));
-        let tree = entries::to_tree(&needed.cloned().collect::<Vec<_>>());
-        let delays = self.settings.delays.clone();
-        let is_edge = self.settings.edge.is_some();
-        let ((instruments, bars), _) = self.checked(&tree, |root| {
+        let tree = Arc::clone(&self.config.kept_sections.0);
+        let delays = self.config.delays.clone();
+        let is_edge = self.config.is_edge;
+        let ((instruments, bars), _) = self.checked_part(&tree, |root| {
             let instruments = root.section("market", market::instruments);
             let (bars, _) = root.section("bars", |s| bars::bars(s, instruments.as_ref(), &delays, is_edge));
             Some((instruments?, bars))
         })?;
         // A failed export often leaves only the header.
-        if instruments.file.instruments.is_empty() && !self.settings.instruments.is_empty() {
+        if instruments.file.instruments.is_empty() && !self.config.instruments.is_empty() {
             return Err("it lists no instruments; to remove them all, send SIGHUP or restart the node".to_owned());
         }
-        self.settings.instruments = Arc::new(instruments.file.instruments);
+        self.config.instruments = Arc::new(instruments.file.instruments);
         self.config.bars = bars;
         Ok(())
     }
 
+    /// Reads a tree that must have no other keys.
     fn checked<T>(
+        &mut self,
+        tree: &TreeNode,
+        read: impl FnOnce(&Section<'_>) -> Option<T>,
+    ) -> Result<(T, Vec<Entry>), String> {
+        self.checked_part(tree, |root| {
+            let value = read(root);
+            root.report_unknown();
+            value
+        })
+    }
+
+    fn checked_part<T>(
         &mut self,
         tree: &TreeNode,
         read: impl FnOnce(&Section<'_>) -> Option<T>,

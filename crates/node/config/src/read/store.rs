@@ -91,7 +91,7 @@ pub(super) fn store(s: &Section<'_>, default_path: Option<PathBuf>) -> StoreSett
 }
 
 /// Reads the size of a log or a queue. With `"auto"`, undelivered records may exceed `usual_bytes`.
-pub(super) fn size_limit(s: &Section<'_>, key: &str, usual_bytes: u64) -> SizeLimit {
+pub fn size_limit(s: &Section<'_>, key: &str, usual_bytes: u64) -> SizeLimit {
     match s.auto(key, Size(1 << 20), BYTES_MAX) {
         Some(size) => SizeLimit::Fixed(size.0 as u64),
         None => SizeLimit::WhileRoom(usual_bytes),

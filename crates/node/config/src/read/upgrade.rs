@@ -5,7 +5,7 @@
 use tickwire_market::TRADES_PREFIX;
 
 use super::channel::Channels;
-use crate::{ChannelRule, Settings, layers::TreeNode, reader::Section, topic_words::BOOK_PREFIX, values::Setting as _};
+use crate::{ChannelRule, Config, layers::TreeNode, reader::Section, topic_words::BOOK_PREFIX, values::Setting as _};
 
 pub(crate) const EDITION: &str = "edition";
 
@@ -70,7 +70,7 @@ pub(super) fn has_edition(root: &Section<'_>) -> bool {
 }
 
 /// Refuses a file that would grant more than it did in 0.7.0 without an edition, and does not say that it wants to.
-pub(super) fn refuse_new_grants(root: &Section<'_>, channels: &Channels, settings: &Settings) {
+pub(super) fn refuse_new_grants(root: &Section<'_>, channels: &Channels, config: &Config) {
     if !channels.unrequested.is_empty() {
         let rules = channels.unrequested.iter().map(|rule| rule.pattern.to_string()).collect::<Vec<_>>().join(", ");
         root.problem(
@@ -91,11 +91,11 @@ pub(super) fn refuse_new_grants(root: &Section<'_>, channels: &Channels, setting
         root.problem("channel", format!("has a rule for {}, but these topics carry market data: {cure}", rule.pattern));
     }
 
-    let licence = &settings.licence_claims;
-    let has_session_limit = settings.sessions.limit.is_some()
+    let licence = &config.licence_claims;
+    let has_session_limit = config.sessions.limit.is_some()
         || licence.sessions.is_some()
         || licence.roles.iter().any(|role| role.sessions.is_some());
-    if has_session_limit && !root.has_within("sessions", "count") {
+    if has_session_limit && root.peek_within("sessions", "count").is_none() {
         root.problem(
             "sessions.count",
             "is missing, but a session limit needs it. Set it to \"logins\" if all tabs of a login are one session in \

@@ -1,7 +1,7 @@
 //! Reads secrets, which no message shows.
 //!
-//! Version 0.2.0 took a newline at the end of a secret as a part of it. `echo` and many Kubernetes Secrets leave one there. Both texts are accepted, so
-//! that an upgrade changes no key.
+//! `echo` and many Kubernetes Secrets leave a newline at the end of a secret. Some programs that share the secret
+//! remove it and others do not, so both texts are accepted.
 
 use super::Section;
 use crate::{
@@ -17,8 +17,8 @@ struct Written<'a> {
     /// The key that is set: that of the secret, or of its file.
     key: &'a str,
     text: String,
-    /// The text that version 0.2.0 took.
-    released: String,
+    /// The text with the newline or the quotes around it.
+    verbatim: String,
 }
 
 impl Section<'_> {
@@ -35,18 +35,18 @@ impl Section<'_> {
                 self.problem(key, "is not a string; write it in quotes");
                 return None;
             };
-            let released = node.released_text.as_ref().unwrap_or(&text).clone();
+            let verbatim = node.released_text.as_ref().unwrap_or(&text).clone();
             let text = without_line_end(&text).to_owned();
-            return self.accept_secret(Written { key, text, released }, bytes_min);
+            return self.accept_secret(Written { key, text, verbatim }, bytes_min);
         };
         if direct.is_some() {
             self.problem(&file_key, format!("{} is also set; remove one of the two", self.key(key)));
             return None;
         }
         match String::read(from_file).and_then(|path| read_secret(&path)) {
-            Ok(released) => {
-                let text = without_line_end(&released).to_owned();
-                self.accept_secret(Written { key: &file_key, text, released }, bytes_min)
+            Ok(verbatim) => {
+                let text = without_line_end(&verbatim).to_owned();
+                self.accept_secret(Written { key: &file_key, text, verbatim }, bytes_min)
             }
             Err(message) => {
                 self.problem(&file_key, message);
@@ -86,8 +86,8 @@ impl Section<'_> {
     }
 
     fn accept_secret(&self, written: Written<'_>, bytes_min: usize) -> Option<Secret> {
-        let Written { key, text, released } = written;
-        let length = text.len().max(released.len());
+        let Written { key, text, verbatim } = written;
+        let length = text.len().max(verbatim.len());
         if length < bytes_min {
             let is_url = matches!(key, "url" | "url_file");
             let cure = if is_url { "put the URL there" } else { "create one with: openssl rand -hex 32" };
@@ -95,26 +95,15 @@ impl Section<'_> {
             return None;
         }
         self.record(key, Some(MASK.to_owned()), self.origin_of(key));
-        if text == released {
+        if text == verbatim {
             return Some(Secret::new(text));
         }
         if text.len() < bytes_min {
-            // Without these characters the secret would be too short. So it keeps the meaning that it had.
-            self.warn(
-                key,
-                format!(
-                    "has a newline or quotes around it, and only {} bytes without them. They count as a part of the secret, as in version 0.2.0. \
-                     Create a new one with: openssl rand -hex 32",
-                    text.len()
-                ),
-            );
-            return Some(Secret::new(released));
+            let length = text.len();
+            self.warn(key, format!("has a newline or quotes around it, and only {length} bytes without them, so they count as a part of the \
+                     secret. Create a new one with: openssl rand -hex 32"));
+            return Some(Secret::new(verbatim));
         }
-        self.warn(
-            key,
-            "has a newline or quotes around it, which version 0.2.0 took as a part of the secret. It is accepted with and without them. When no \
-             node of that version runs any more, write it without them, for example with printf instead of echo",
-        );
-        Some(Secret::new(text).with_released_text(released))
+        Some(Secret::new(text).with_released_text(verbatim))
     }
 }

@@ -14,7 +14,7 @@ use tickwire_access::{
     settings::{ActiveSettings, FixedParts, SettingsHandle},
     singletons::Singletons,
 };
-use tickwire_config::{Config, DevKey, Settings};
+use tickwire_config::{Config, DevKey};
 use tickwire_custom::Program;
 use tickwire_edge::EdgeNode;
 use tickwire_history::Acquisition;
@@ -52,7 +52,6 @@ use crate::app::{extensions::Addition, topic_types};
 pub(crate) struct Plan<'a> {
     pub(crate) mode: ClusterMode,
     pub(crate) config: Config,
-    pub(crate) settings: Settings,
     pub(crate) program: Arc<Program>,
     pub(crate) additions: &'a [Addition],
     pub(crate) admin: SocketAddr,
@@ -66,7 +65,7 @@ pub(crate) struct Hooks {
     pub(crate) taps: Vec<Arc<dyn UpdateTap>>,
     pub(crate) recorder: Option<Arc<dyn TickRecorder>>,
     /// At an edge node, the source of all market data and permissions.
-    pub(crate) site: Option<Arc<EdgeNode>>,
+    pub(crate) edge_node: Option<Arc<EdgeNode>>,
     /// The topic types of the `[[channel]]` kinds `state` and `topic`.
     pub(crate) states: Arc<dyn TopicType>,
     pub(crate) messages: Arc<dyn TopicType>,
@@ -88,7 +87,7 @@ pub(crate) struct Runtime {
 }
 
 impl Runtime {
-    pub(crate) fn build(Plan { mode, config, settings, root, .. }: &Plan<'_>) -> Result<Self, BuildError> {
+    pub(crate) fn build(Plan { mode, config, root, .. }: &Plan<'_>) -> Result<Self, BuildError> {
         let lifecycle = Lifecycle::new(root);
         let io_threads = Handle::current().metrics().num_workers();
         let layout = Layout::of(&config.runtime);
@@ -96,7 +95,7 @@ impl Runtime {
         let peers = PeerClient::new(mode.members(), mode.peers());
         let formation = Arc::new(Formation::new(peers.clone()));
         let pubsub = mode.pubsub(config.market.shards);
-        let traces = Traces::start(&config.otel, &settings.otel_tls, peers.local())?;
+        let traces = Traces::start(&config.otel, &config.otel_tls, peers.local())?;
         if let Some(traces) = &traces {
             pubsub.set_tracer(Arc::clone(traces) as Arc<dyn Tracer>);
         }
@@ -109,7 +108,7 @@ impl Runtime {
         let Plan { mode, config, .. } = plan;
         let (quotes, bars_workers) = quotes(plan, &self, hooks)?;
         let derived = DerivedTopics::new(self.pubsub.clone(), self.peers.local());
-        let rooms = rooms(&self.pubsub, &self.peers, config, &plan.settings);
+        let rooms = rooms(&self.pubsub, &self.peers, config);
         rooms.wait_for(Arc::clone(&self.formation));
         let presence = Presence::new(mode.members(), mode.peers(), self.pubsub.clone(), config.presence.clone());
         let catalog = Arc::new(topic_types::catalog(&self, hooks, &quotes, &derived, &rooms, &presence));
@@ -150,38 +149,41 @@ impl Runtime {
 
 /// The market, and the bars that follow each of its updates.
 fn quotes(plan: &Plan<'_>, runtime: &Runtime, hooks: &Hooks) -> Result<(Arc<Quotes>, [BarsWorkers; 2]), BuildError> {
-    let Plan { config, settings, .. } = plan;
+    let Plan { config, .. } = plan;
     let Runtime { layout, peers, pubsub, .. } = runtime;
-    let started = Bars::start_for_quotes(&part_settings::bars(config, layout), &settings.bar_prices);
+    let started = Bars::start_for_quotes(&part_settings::bars(config, layout), &config.bar_prices);
     let (bars, bars_workers) = started.map_err(BuildError::of("the bars"))?;
-    let started = Bars::start_for_trades(&part_settings::trade_bars(config, layout), &settings.bar_prices);
+    let started = Bars::start_for_trades(&part_settings::trade_bars(config, layout), &config.bar_prices);
     let (trade_bars, trade_workers) = started.map_err(BuildError::of("the bars"))?;
     let mut taps: Vec<Arc<dyn UpdateTap>> = Vec::new();
-    if hooks.site.is_none() {
+    if hooks.edge_node.is_none() {
         taps.extend([Arc::new(bars.clone()) as Arc<dyn UpdateTap>, Arc::new(trade_bars.clone())]);
     }
     taps.extend_from_slice(&hooks.taps);
 
     let market = market(plan, hooks, pubsub, taps);
-    let fields = settings.field_names.clone();
-    let rules = DayRules { calendar: config.bars.calendar.clone(), prices: settings.bar_prices.clone(), fields };
-    match hooks.site {
+    let fields = config.field_names.clone();
+    let rules = DayRules { calendar: config.bars.calendar.clone(), prices: config.bar_prices.clone(), fields };
+    match hooks.edge_node {
         None => market.keep_days(rules, &bars, &trade_bars),
         Some(_) => market.set_day_rules(rules),
     }
 
-    let is_saved = config.store.place.is_some() && hooks.site.is_none();
+    let is_saved = config.store.place.is_some() && hooks.edge_node.is_none();
     let acquisition = Acquisition::new(market.clone(), peers.clone(), bars.clone(), trade_bars.clone(), is_saved);
     let quotes = Arc::new(Quotes {
         // An edge node reads quotes and bars from the core. For everything else it is a single node.
-        peers: hooks.site.clone().map_or_else(|| peers.clone(), |site| PeerClient::new(Arc::clone(&site) as _, site)),
+        peers: hooks
+            .edge_node
+            .clone()
+            .map_or_else(|| peers.clone(), |edge_node| PeerClient::new(Arc::clone(&edge_node) as _, edge_node)),
         market,
         acquisition: Arc::new(acquisition),
         statistics: StatisticsReader::new(bars.clone()),
         trade_statistics: StatisticsReader::of(trade_bars.clone()),
         bars,
         trade_bars,
-        sessions: Sessions::new(config.bars.calendar.clone(), settings.delays.clone()),
+        sessions: Sessions::new(config.bars.calendar.clone(), config.delays.clone()),
         settings: OnceLock::new(),
         imported: ImportedList::default(),
         kept_bars: Mutex::default(),
@@ -190,52 +192,52 @@ fn quotes(plan: &Plan<'_>, runtime: &Runtime, hooks: &Hooks) -> Result<(Arc<Quot
 }
 
 fn market(
-    Plan { mode, config, settings, .. }: &Plan<'_>,
+    Plan { mode, config, .. }: &Plan<'_>,
     hooks: &Hooks,
     pubsub: &PubSub,
     taps: Vec<Arc<dyn UpdateTap>>,
 ) -> Market {
-    let site = hooks.site.as_ref();
+    let edge_node = hooks.edge_node.as_ref();
     let recorder = hooks.recorder.clone();
     let seams = MarketSeams {
         members: mode.members(),
-        peers: site.map_or_else(|| mode.peers(), |site| Arc::clone(site) as _),
+        peers: edge_node.map_or_else(|| mode.peers(), |edge_node| Arc::clone(edge_node) as _),
         pubsub: pubsub.clone(),
         clock: Clock::system(),
         taps,
+        recorder,
     };
     let forget_after = config.store.place.is_some().then_some(config.store.keep);
     let mut limits = MarketConfig { forget_after, ..config.market.clone() };
-    settings.delays.list(&settings.instruments);
+    config.delays.list(&config.instruments);
     if let Symbols::Listed(listed) = &mut limits.symbols {
-        let copies: Vec<_> = listed.iter().filter_map(|symbol| settings.delays.copy_of(symbol.as_str())).collect();
+        let copies: Vec<_> = listed.iter().filter_map(|symbol| config.delays.copy_of(symbol.as_str())).collect();
         listed.extend(copies);
     }
-    let market = Market::with_recorder(limits, seams, recorder);
-    market.set_delays(&settings.delays);
-    if let Some(site) = site {
-        market.set_upstream(Arc::clone(site) as _);
+    let market = Market::new(limits, seams);
+    market.set_delays(&config.delays);
+    if let Some(edge_node) = edge_node {
+        market.set_upstream(Arc::clone(edge_node) as _);
     }
-    market.attract_symbols(part_settings::attraction(config, settings));
-    market.remember_trades(settings.trades);
-    market.book_budget().configure(part_settings::books(settings));
+    market.attract_symbols(part_settings::attraction(config));
+    market.remember_trades(config.trades);
+    market.book_budget().configure(part_settings::books(config));
     market
 }
 
-fn rooms(pubsub: &PubSub, peers: &PeerClient, config: &Config, settings: &Settings) -> Arc<Rooms> {
+fn rooms(pubsub: &PubSub, peers: &PeerClient, config: &Config) -> Arc<Rooms> {
     let saved_in = match &config.store.place {
         None => SavedIn::Nowhere,
         Some(store) if store.is_shared() && !peers.is_single_node() => SavedIn::SharedStore,
         Some(_) => SavedIn::OwnStore,
     };
-    Arc::new(Rooms::new(pubsub.clone(), peers.clone(), settings.room_bounds, saved_in))
+    Arc::new(Rooms::new(pubsub.clone(), peers.clone(), config.room_bounds, saved_in))
 }
 
 fn first_settings(plan: &Plan<'_>, hooks: &Hooks, catalog: &Catalog) -> SettingsHandle {
-    let Plan { config, settings, program, .. } = plan;
-    let saved_rules = hooks.site.as_ref().map(|site| site.rules().borrow().clone().unwrap_or_default());
-    let core_rules = saved_rules.as_deref().map(settings::CoreRules::decode).map(Arc::new);
-    let auth = settings::new_auth(config, settings, core_rules.as_deref(), plan.development_key, None);
+    let Plan { config, program, .. } = plan;
+    let core_rules = hooks.edge_node.as_ref().map(|edge_node| edge_node.core_rules());
+    let auth = settings::new_auth(config, core_rules.as_deref(), plan.development_key, None);
     let auth = Arc::new(if program.has_own_code() { auth.keeping_claims() } else { auth });
     let fixed = FixedParts {
         own_patterns: program.patterns(),
@@ -244,5 +246,5 @@ fn first_settings(plan: &Plan<'_>, hooks: &Hooks, catalog: &Catalog) -> Settings
         revocations: Arc::default(),
         authorizer: Arc::clone(&hooks.authorizer),
     };
-    SettingsHandle::new(ActiveSettings::new(config.clone(), settings.clone(), core_rules, auth, fixed))
+    SettingsHandle::new(ActiveSettings::new(config.clone(), core_rules, auth, fixed))
 }

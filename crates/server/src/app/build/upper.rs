@@ -36,7 +36,7 @@ pub(crate) fn build_node(
     protocols: impl FnMut(&WorkerHandle) -> Vec<Box<dyn Protocol>>,
 ) -> Result<Arc<Node>, BuildError> {
     let config = &core.settings.load().config;
-    let store = part_settings::store(config, &core.settings.load().extra);
+    let store = part_settings::store(config);
     let persistence = Persistence::new(store, core.market.clone(), core.peers.clone());
     let persistence = Arc::new(persistence.map_err(BuildError::of("the store"))?);
     let bars = bar_history(&core, config, &persistence);
@@ -79,7 +79,7 @@ fn bar_history(core: &Core, config: &Config, persistence: &Arc<Persistence>) -> 
     history
 }
 
-/// The rows that the ticker saves beside its quotes. An edge node has none of them.
+/// The rows that the core saves beside its quotes. An edge node has none of them.
 pub(crate) fn saved_rows(node: &Node) -> Vec<Box<dyn SavedRows>> {
     if node.settings.load().is_edge() {
         return Vec::new();

@@ -15,7 +15,7 @@ use tickwire_custom::calls::CallRequest;
 use tickwire_delayed::wire::{DelayRequest, HandedTicks};
 use tickwire_edge::{
     relay::wire::{LeaveTopic, OpenTopic, TopicMessages},
-    wire::SiteRequest,
+    wire::EdgeDeviceRequest,
 };
 use tickwire_market::{
     Decimal,
@@ -280,7 +280,7 @@ fn rewind_exchanges() -> Vec<Exchange> {
     vec![Exchange(Lane::Bulk, Asked::Rewind(order), Answered::Rewound(answer))]
 }
 
-fn own_exchanges() -> Vec<Exchange> {
+fn custom_exchanges() -> Vec<Exchange> {
     let call = |trace: Vec<u8>, answer| {
         let arguments = "{}".into();
         let call =
@@ -304,7 +304,7 @@ fn own_exchanges() -> Vec<Exchange> {
     calls.into_iter().chain((0..=3).map(singleton)).collect()
 }
 
-fn site_exchanges() -> Vec<Exchange> {
+fn edge_exchanges() -> Vec<Exchange> {
     use pb::server_site_request::{Body, Command};
     let site = |lane, body, answer| {
         Exchange(lane, Asked::Site(pb::ServerSiteRequest { body: Some(body) }), Answered::Site(answer))
@@ -367,8 +367,7 @@ fn session_exchanges() -> Vec<Exchange> {
         logins: vec![5, 6],
         client: Some(7),
     }];
-    let listed =
-        pb::ServerUserSessions { users: vec![pb::UserSessionRanks { orders: vec![-1], ids: vec![2], connections }] };
+    let listed = pb::ServerUserSessions { users: vec![pb::UserSessionRanks { connections, ..Default::default() }] };
     let poll = pb::ServerPollLimitedRequest { session: vec![7; 18].into() };
     vec![
         Exchange(Lane::Bulk, Asked::UserSessions(list), Answered::UserSessions(listed)),
@@ -427,8 +426,8 @@ fn exchanges() -> impl Iterator<Item = Exchange> {
         read_exchanges,
         rewind_exchanges,
         delay_exchanges,
-        own_exchanges,
-        site_exchanges,
+        custom_exchanges,
+        edge_exchanges,
         relay_exchanges,
         catch_up_exchanges,
         session_exchanges,
@@ -475,7 +474,7 @@ fn messages_have_the_bytes_of_the_generated_types() {
             Asked::Rewind(_) => exchange.check::<Rewind>(),
             Asked::Call(_) => exchange.check::<CallRequest>(),
             Asked::Singleton(_) => exchange.check::<AskForSingleton>(),
-            Asked::Site(_) => exchange.check::<SiteRequest>(),
+            Asked::Site(_) => exchange.check::<EdgeDeviceRequest>(),
             Asked::Progress(_) => exchange.check::<ReadProgress>(),
             Asked::Folder(_) => exchange.check::<ShareFolders>(),
             Asked::ReplacePeriods(_) => exchange.check::<ReplacePeriods>(),

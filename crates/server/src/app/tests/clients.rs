@@ -1,4 +1,4 @@
-//! A small client for each door. They show the bytes of answers, which libraries would hide.
+//! A small client for each protocol. They show the bytes of answers, which libraries would hide.
 
 use std::{future::ready, time::Duration};
 
@@ -21,7 +21,7 @@ use super::nodes::RunningNode;
 pub(super) type Received = BoxStream<'static, Result<String, String>>;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Door {
+pub(super) enum Protocol {
     WebSocket,
     LongPoll,
     EventStream,
@@ -33,7 +33,7 @@ pub(super) enum Door {
     OwnPort,
 }
 
-impl Door {
+impl Protocol {
     pub(super) const ALL: [Self; 9] = [
         Self::WebSocket,
         Self::LongPoll,

@@ -1,4 +1,4 @@
-//! Reads each kind of topic through each door, in a cluster and at a site.
+//! Reads each kind of topic through each protocol, in a cluster and at a site.
 
 mod clients;
 mod counter;
@@ -12,7 +12,7 @@ use tickwire_broker::{Message, Qos};
 use tokio::time::timeout;
 
 use self::{
-    clients::{Door, Received, device_name},
+    clients::{Protocol, Received, device_name},
     nodes::{Nodes, READER_KEY, RunningNode},
 };
 use crate::tests::cluster::{PATIENCE, eventually};
@@ -30,15 +30,15 @@ struct Kind {
     /// Texts in its first value and in a later message.
     first: &'static str,
     later: &'static str,
-    /// The doors that begin without a first value.
-    only_later: &'static [Door],
+    /// The protocols that begin without a first value.
+    only_later: &'static [Protocol],
 }
 
 const fn kind(name: &'static str, unknown: &'static str) -> Kind {
     Kind { name, unknown, first: FIRST, later: LATER, only_later: &[] }
 }
 
-const STREAMS: &[Door] = &[Door::EventStream, Door::Grpc];
+const STREAMS: &[Protocol] = &[Protocol::EventStream, Protocol::Grpc];
 
 const KINDS: [Kind; 12] = [
     kind("ticker:A", "ticker:"),
@@ -50,7 +50,7 @@ const KINDS: [Kind; 12] = [
     kind("top:active", "top:other"),
     kind("state:a", "states:a"),
     Kind {
-        only_later: &[Door::EventStream, Door::Grpc, Door::Mqtt, Door::CoapObserve, Door::OwnPort],
+        only_later: &[Protocol::EventStream, Protocol::Grpc, Protocol::Mqtt, Protocol::CoapObserve, Protocol::OwnPort],
         ..kind("room:a", "rooms:a")
     },
     Kind { first: "{}", only_later: STREAMS, ..kind("occupancy:hall:*", "occupancies:a") },
@@ -59,29 +59,30 @@ const KINDS: [Kind; 12] = [
     Kind { first: r#""node":"core-"#, later: "counted", ..kind("count:a", "count:7") },
 ];
 
-/// One kind through one door of one node.
+/// One kind through one protocol of one node.
 #[derive(Clone, Copy)]
 struct Case<'a> {
     node: &'a RunningNode,
-    door: Door,
+    protocol: Protocol,
     kind: &'static Kind,
 }
 
 impl Case<'_> {
     fn all(nodes: &Nodes) -> Vec<Case<'_>> {
-        let doors = [&nodes.core[2], &nodes.site].into_iter().flat_map(|node| Door::ALL.map(|door| (node, door)));
-        doors.flat_map(|(node, door)| KINDS.iter().map(move |kind| Case { node, door, kind })).collect()
+        let protocols =
+            [&nodes.core[2], &nodes.site].into_iter().flat_map(|node| Protocol::ALL.map(|protocol| (node, protocol)));
+        protocols.flat_map(|(node, protocol)| KINDS.iter().map(move |kind| Case { node, protocol, kind })).collect()
     }
 
     fn label(self) -> String {
-        format!("{} through {:?} at {}", self.kind.name, self.door, self.node.node.peers.local().name)
+        format!("{} through {:?} at {}", self.kind.name, self.protocol, self.node.node.peers.local().name)
     }
 
     /// On a busy machine, an owner may not answer in time.
     async fn open(self, secret: &str) -> (Self, Received) {
         let deadline = tokio::time::Instant::now() + PATIENCE;
         loop {
-            match self.door.read(self.node, secret, self.kind.name).await {
+            match self.protocol.read(self.node, secret, self.kind.name).await {
                 Ok(received) => return (self, received),
                 Err(refusal) => {
                     let is_temporary = ["unreachable", "not answer", "not respond", "timeout", "busy"]
@@ -94,7 +95,7 @@ impl Case<'_> {
     }
 
     async fn refusal(self, secret: &str, name: &str) -> (Self, String) {
-        let refusal = self.door.read(self.node, secret, name).await.err();
+        let refusal = self.protocol.read(self.node, secret, name).await.err();
         let refusal = refusal.unwrap_or_else(|| panic!("{}: {name} is not refused", self.label()));
         (
             self,
@@ -122,14 +123,14 @@ impl Case<'_> {
     }
 }
 
-/// The answers by their occasion and door, each with its kinds.
+/// The answers by their occasion and protocol, each with its kinds.
 #[derive(Default)]
-struct Answers(BTreeMap<(&'static str, Door, String), Vec<&'static str>>);
+struct Answers(BTreeMap<(&'static str, Protocol, String), Vec<&'static str>>);
 
 impl Answers {
     fn add(&mut self, occasion: &'static str, answers: Vec<(Case<'_>, String)>) {
         for (case, answer) in answers {
-            self.0.entry((occasion, case.door, answer)).or_default().push(case.kind.name);
+            self.0.entry((occasion, case.protocol, answer)).or_default().push(case.kind.name);
         }
     }
 
@@ -137,17 +138,17 @@ impl Answers {
         let ends = readers.into_iter().map(async |(case, mut received)| {
             let end = case.find(&mut received, "the end").await.unwrap_err();
             // The login and the observation end at the same time, and each has its own text.
-            (case, if case.door == Door::CoapObserve { end[..4].to_owned() } else { end })
+            (case, if case.protocol == Protocol::CoapObserve { end[..4].to_owned() } else { end })
         });
         self.add(occasion, join_all(ends).await);
     }
 
     fn into_text(self) -> String {
-        let line = |((occasion, door, answer), kinds): ((&str, Door, String), Vec<&str>)| {
-            let (in_core, at_site) = kinds.split_at(kinds.len() / 2);
-            assert_eq!(in_core, at_site, "{occasion}, {door:?}: the site answers differently: {answer}");
+        let line = |((occasion, protocol, answer), kinds): ((&str, Protocol, String), Vec<&str>)| {
+            let (in_core, at_edge) = kinds.split_at(kinds.len() / 2);
+            assert_eq!(in_core, at_edge, "{occasion}, {protocol:?}: the site answers differently: {answer}");
             let kinds = if in_core.len() == KINDS.len() { "all".to_owned() } else { in_core.join(" ") };
-            format!("{occasion} | {door:?} | {kinds}\n    {answer}\n")
+            format!("{occasion} | {protocol:?} | {kinds}\n    {answer}\n")
         };
         self.0.into_iter().map(line).collect()
     }
@@ -166,17 +167,17 @@ async fn publish(nodes: &Nodes, value: &'static str) -> Received {
         node.broker().publish(message).result().await.unwrap();
     }
     let hall = format!("hall:{value}-{}", fastrand::u32(..));
-    Door::WebSocket.read(&nodes.core[0], READER_KEY, &hall).await.unwrap()
+    Protocol::WebSocket.read(&nodes.core[0], READER_KEY, &hall).await.unwrap()
 }
 
 async fn check_first_values(nodes: &Nodes, cases: &[Case<'_>], token: &str) {
     drop(publish(nodes, "5").await);
     drop(publish(nodes, FIRST).await);
-    for case in cases.iter().filter(|case| case.door == Door::Http) {
+    for case in cases.iter().filter(|case| case.protocol == Protocol::Http) {
         let has_value = async || case.find(&mut case.open(token).await.1, case.kind.first).await.is_ok();
         eventually(&case.label(), has_value).await;
     }
-    let cases = cases.iter().filter(|case| !case.kind.only_later.contains(&case.door));
+    let cases = cases.iter().filter(|case| !case.kind.only_later.contains(&case.protocol));
     join_all(cases.map(async |case| case.expect(&mut case.open(token).await.1, case.kind.first).await)).await;
 }
 
@@ -198,7 +199,8 @@ async fn check_later_messages(nodes: &Nodes, readers: &mut [(Case<'_>, Received)
 async fn open_until_expiry<'a>(nodes: &Nodes, cases: &[Case<'a>]) -> Vec<(Case<'a>, Received)> {
     for seconds in [3, 8, 25] {
         let token = nodes.token("eve", "*", Duration::from_secs(seconds));
-        let open = async |case: &Case<'a>| Some((*case, case.door.read(case.node, &token, case.kind.name).await.ok()?));
+        let open =
+            async |case: &Case<'a>| Some((*case, case.protocol.read(case.node, &token, case.kind.name).await.ok()?));
         if let Some(readers) = join_all(cases.iter().map(open)).await.into_iter().collect() {
             return readers;
         }
@@ -206,9 +208,9 @@ async fn open_until_expiry<'a>(nodes: &Nodes, cases: &[Case<'a>]) -> Vec<(Case<'
     panic!("the readers did not open in time");
 }
 
-/// `answers.txt` has the bytes of all refusals and ends. Clients rely on them, so a line may only change for a new kind or door.
+/// `answers.txt` has the bytes of all refusals and ends. Clients rely on them, so a line may only change for a new kind or protocol.
 #[tokio::test(flavor = "multi_thread")]
-async fn each_kind_reaches_each_door_as_long_as_the_right_lasts() {
+async fn each_kind_reaches_each_protocol_as_long_as_the_permission_lasts() {
     let nodes = Nodes::start().await;
     let mut cases = Case::all(&nodes);
     let mut answers = Answers::default();
@@ -218,7 +220,7 @@ async fn each_kind_reaches_each_door_as_long_as_the_right_lasts() {
     answers.add("forbidden", join_all(cases.iter().map(|case| case.refusal(&narrow, case.kind.name))).await);
     answers.add("unknown", join_all(cases.iter().map(|case| case.refusal(&ann, case.kind.unknown))).await);
 
-    cases.retain(|case| !case.door.reads_once());
+    cases.retain(|case| !case.protocol.reads_once());
     let of_ann = join_all(cases.iter().map(|case| case.open(&ann))).await;
     let mut of_key = join_all(cases.iter().map(|case| case.open(READER_KEY))).await;
     nodes.send("POST", "/v1/disconnect", json!({"user": "ann"})).await;
@@ -237,12 +239,14 @@ async fn each_kind_reaches_each_door_as_long_as_the_right_lasts() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn site_reads_only_the_rooms_that_its_key_names() {
+async fn edge_node_reads_only_the_rooms_that_its_key_names() {
     let nodes = Nodes::start().await;
-    let refusal = async |name| Door::Http.read(&nodes.site, READER_KEY, name).await.err().unwrap_or_default();
+    let refusal = async |name| Protocol::Http.read(&nodes.site, READER_KEY, name).await.err().unwrap_or_default();
     assert!(refusal("room:b").await.contains("not_at_edge"), "`*` names no room");
     let (case, mut received) =
-        Case { node: &nodes.site, door: Door::EventStream, kind: &const { kind("room:a", "") } }.open(READER_KEY).await;
+        Case { node: &nodes.site, protocol: Protocol::EventStream, kind: &const { kind("room:a", "") } }
+            .open(READER_KEY)
+            .await;
     nodes.core[1].reload("'room:a', ", "").await;
     assert!(case.find(&mut received, "the end").await.unwrap_err().contains("messages_missed"));
     eventually("the site has the new rules", async || refusal("room:a").await.contains("not_at_edge")).await;
@@ -256,9 +260,9 @@ async fn retained_message_of_a_device_is_hidden_under_both_of_its_names() {
     let message = Message::new("device/7/config".into(), FIRST.into(), "".into(), Qos::AtLeastOnce, true);
     node.broker().publish(message).result().await.unwrap();
     for (name, code) in [("device:7/config", "forbidden"), ("device/7/config", "unmatched_topic")] {
-        assert!(Door::Http.read(node, READER_KEY, name).await.err().is_some_and(|it| it.contains(code)), "{name}");
+        assert!(Protocol::Http.read(node, READER_KEY, name).await.err().is_some_and(|it| it.contains(code)), "{name}");
     }
-    let mut own = Door::Http.read(node, &nodes.token("7", "*", HOUR), "device:7/config").await.unwrap();
+    let mut own = Protocol::Http.read(node, &nodes.token("7", "*", HOUR), "device:7/config").await.unwrap();
     assert_eq!(own.next().await, Some(Ok(format!("{{\"retained\":{FIRST}}}"))));
     nodes.end().await;
 }

@@ -1,4 +1,4 @@
-//! A core of three nodes and one site, with all doors and the topic type of counters.
+//! A core of three nodes and one site, with all protocols and the topic type of counters.
 
 use std::{fs, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
@@ -22,7 +22,7 @@ use crate::{
 
 /// An API key without scopes.
 pub(super) const READER_KEY: &str = "reader-key-0123456789abc";
-const SITE_KEY: &str = "site-key-0123456789abcdef";
+const EDGE_KEY: &str = "site-key-0123456789abcdef";
 
 pub(super) const ALL_NODES: &str = r#"
 listen = {http = "127.0.0.1:0", grpc = "127.0.0.1:0", admin = "127.0.0.1:0", mqtt = "127.0.0.1:0", coap = "127.0.0.1:0"}
@@ -74,7 +74,7 @@ impl Nodes {
         let reader = format!("{{name = 'reader', secret = '{READER_KEY}', allow = ['*']}}");
         let admin = format!("{{name = 'admin', secret = '{ADMIN}', scopes = ['publish', 'admin']}}");
         let site = format!(
-            "{{name = 'paris', secret = '{SITE_KEY}', scopes = ['edge'], allow = ['*', 'room:a', 'occupancy:*']}}"
+            "{{name = 'paris', secret = '{EDGE_KEY}', scopes = ['edge'], allow = ['*', 'room:a', 'occupancy:*']}}"
         );
         let network = Network::new();
         let mut core = Vec::new();
@@ -87,7 +87,7 @@ impl Nodes {
         let edge = format!(
             "edge = {{core = ['http://{}'], key_file = {:?}, heartbeat = '15s'}}",
             core[1].addresses.grpc,
-            write("key", SITE_KEY).to_str().unwrap()
+            write("key", EDGE_KEY).to_str().unwrap()
         );
         let site = RunningNode::start(write("site", &format!("{common}\n{edge}\nauth.key = [{reader}]")), None).await;
         eventually("the site has the rules", async || !site.node.settings.load().channels.is_empty()).await;
@@ -123,13 +123,13 @@ impl Nodes {
 
 impl RunningNode {
     pub(super) fn broker(&self) -> &Arc<tickwire_broker::Broker> {
-        &self.node.user_code.as_ref().unwrap().devices().broker
+        &self.node.custom_code.as_ref().unwrap().devices().broker
     }
 
     pub(super) async fn start(file: PathBuf, simulated: Option<SimulatedNode>) -> Self {
-        let program = Program::new(|node| Box::pin(async move { Ok(Arc::new(node) as own::Value) }));
+        let program = Program::new(|node| Box::pin(async move { Ok(Arc::new(node) as own::AppValue) }));
         let sources = Sources { file: Some(file.clone()), ..Sources::default() };
-        let config = program.load(sources.clone()).unwrap_or_else(|errors| panic!("{errors}"));
+        let config = program.load(sources.clone(), crate::EXTENSIONS).unwrap_or_else(|errors| panic!("{errors}"));
         let mode = match simulated {
             Some(simulated) => ClusterMode::Simulated(simulated),
             None => ClusterMode::bind(&config, &NodeId::new("site", 1)).await.unwrap(),

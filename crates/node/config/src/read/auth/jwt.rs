@@ -37,8 +37,8 @@ pub(super) fn jwt(s: &Section<'_>) -> JwtConfig {
         jwks_url: s.option_by("jwks_url", url, String::to_toml),
         jwks_refresh: s.between("jwks_refresh", secs(600), secs(1), DAY),
         jwks_cooldown: s.between("jwks_cooldown", secs(30), Duration::ZERO, DAY),
-        issuer: claim_values(s, "issuer"),
-        audience: claim_values(s, "audience"),
+        issuers: claim_values(s, "issuer"),
+        audiences: claim_values(s, "audience"),
         leeway: s.between("leeway", secs(5), Duration::ZERO, secs(300)),
     };
     // Must be read last: in a TOML file, all keys after a list of tables belong to its last entry.
@@ -108,7 +108,7 @@ pub(super) fn rsa_algorithms(s: &Section<'_>) -> Vec<RsaAlgorithm> {
 }
 
 /// Reads one value of a claim or a list of them, and returns them on one line each.
-fn claim_values(s: &Section<'_>, key: &str) -> Option<String> {
+fn claim_values(s: &Section<'_>, key: &str) -> Vec<String> {
     let read = |node: &TreeNode| {
         // A single value can contain commas and spaces, so only brackets make a list.
         let values = match node.as_structure().item {
@@ -127,7 +127,7 @@ fn claim_values(s: &Section<'_>, key: &str) -> Option<String> {
         [only] => only.to_toml(),
         _ => values.to_toml(),
     };
-    s.option_by(key, read, show).map(|values| values.join("\n"))
+    s.option_by(key, read, show).unwrap_or_default()
 }
 
 fn pem_key(s: &Section<'_>) -> Option<PemConfig> {

@@ -5,7 +5,7 @@ use std::{collections::HashSet, num::NonZeroU32};
 use tickwire_auth::{Role, Roles};
 
 use super::jwt::claim_name;
-use crate::{layers::TreeNode, read::edge::topics, reader::Section, values::Setting};
+use crate::{layers::TreeNode, read::edge_key::topics, reader::Section, values::Setting};
 
 pub(super) fn roles(s: &Section<'_>) -> Roles {
     let mut known = HashSet::new();

@@ -61,11 +61,11 @@ fn family(address: SocketAddr) -> &'static str {
     if address.is_ipv4() { "IPv4" } else { "IPv6" }
 }
 
-fn peers(discovery: &DiscoveryConfig, is_own: impl Fn(IpAddr) -> bool) -> Peers {
+fn peers(discovery: &DiscoveryConfig, is_custom: impl Fn(IpAddr) -> bool) -> Peers {
     let peer = |name: &str| {
         let host = name.rsplit_once(':').map_or(name, |(host, _)| host);
         match host.trim_matches(['[', ']']).parse::<IpAddr>() {
-            Ok(ip) if ip.is_loopback() || is_own(ip) => Peers::OnThisMachine,
+            Ok(ip) if ip.is_loopback() || is_custom(ip) => Peers::OnThisMachine,
             Ok(_) => Peers::OnOtherMachines,
             Err(_) if host == "localhost" || host.ends_with(".localhost") => Peers::OnThisMachine,
             Err(_) => Peers::Named,

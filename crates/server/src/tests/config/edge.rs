@@ -9,7 +9,7 @@ fn edge_settings_that_can_never_work_are_errors() {
     check_problems("[edge]\ninterval = '1s'", &[], &[], &["edge.core: is missing", "edge.key_file: is missing"]);
     let key = written(SECRET);
     let edge = format!("[edge]\ncore = 'http://127.0.0.1:1'\nkey_file = '{}'\n", key.path().display());
-    assert!(settings(&edge, &[]).edge.is_some());
+    assert!(settings(&edge, &[]).is_edge);
     for (set, expected) in [
         ("edge.core=core:4001", "is not a list of URLs"),
         ("edge.follow=['room:*']", "expected tickers"),

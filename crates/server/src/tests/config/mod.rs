@@ -3,15 +3,20 @@
 use std::{collections::BTreeMap, io::Write as _, path::PathBuf};
 
 use tickwire_channels::handshake::Origins;
+use tickwire_config::*;
 use tickwire_feeds::FeedKind;
 use tickwire_market::{Symbol, Symbols};
 
-use super::*;
+use crate::EXTENSIONS;
 
 mod access;
 mod calendar;
 mod defaults;
 mod edge;
+#[cfg(all(feature = "kafka", feature = "nats", feature = "rabbitmq", feature = "logic"))]
+mod every_key;
+mod mounted;
+mod restart;
 mod settings;
 mod sizes;
 mod spellings;
@@ -23,23 +28,26 @@ const BUILT_IN: &str = "topics.built_in=market,devices";
 
 const ISSUER_AND_AUDIENCE: [&str; 2] = ["auth.jwt.issuer=id", "auth.jwt.audience=prices"];
 
-/// Loads a configuration from the text of a file, environment variables and values of `--set`. Checks that its entries give the same
-/// [`Settings`] as these sources.
+/// Loads a configuration from the text of a file, environment variables and values of `--set`.
 fn load(text: &str, env: &[(&str, &str)], sets: &[&str]) -> Result<Config, Vec<String>> {
     let file = written(text);
     let env = env.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
     let sets = sets.iter().map(|set| (*set).to_owned()).collect();
     let path = file.path().display().to_string();
-    let (result, _) = Config::load_with_app(Sources { file: Some(PathBuf::from(&path)), env, sets }, false);
-    let result = result.map(|(config, of_sources)| {
-        assert_eq!(format!("{:?}", Settings::of(&config).unwrap()), format!("{of_sources:?}"));
-        config
-    });
+    let result = Config::load(Sources { file: Some(PathBuf::from(&path)), env, sets }, EXTENSIONS);
     result.map_err(|errors| errors.to_string().replace(&path, "t.toml").lines().map(str::to_owned).collect())
 }
 
-fn settings(text: &str, sets: &[&str]) -> Settings {
-    Settings::of(&load(text, &[], sets).unwrap()).unwrap()
+fn settings(text: &str, sets: &[&str]) -> Config {
+    load(text, &[], sets).unwrap()
+}
+
+/// What the node gets, without the parts that name a source.
+fn typed_values(mut config: Config) -> String {
+    config.entries.clear();
+    config.warnings.clear();
+    config.defects.clear();
+    format!("{config:#?}")
 }
 
 fn written(text: &str) -> tempfile::NamedTempFile {
@@ -444,7 +452,7 @@ fn each_entry_of_a_list_is_checked() {
 #[test]
 fn missing_configuration_file_is_named() {
     let sources = Sources { file: Some(PathBuf::from("no/such.toml")), ..Sources::default() };
-    let message = Config::load(sources).expect_err("there is none").to_string();
+    let message = Config::load(sources, EXTENSIONS).expect_err("there is none").to_string();
     assert_eq!(message, "cannot read no/such.toml: no such file; check the path");
 }
 
@@ -527,7 +535,7 @@ fn unset_keys_have_default_as_source() {
 /// An incomplete or damaged file causes errors, but no panic.
 #[test]
 fn invalid_text_never_panics() {
-    let text = default_text();
+    let text = default_text(EXTENSIONS);
     for end in (0..text.len()).step_by(97).filter(|end| text.is_char_boundary(*end)) {
         let _ = load(&text[..end], &[], &[]);
     }
@@ -562,7 +570,7 @@ fn default_file_documents_every_key() {
     let mut section = String::new();
     let mut all_on = String::new();
     let is_name = |text: &str| text.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'_');
-    for line in default_text().lines() {
+    for line in default_text(EXTENSIONS).lines() {
         let line = line.strip_prefix("# ").unwrap_or(line);
         if let Some(list) = line.strip_prefix("[[").and_then(|rest| rest.strip_suffix("]]")) {
             let in_list = list.split_once('.').filter(|(outer, _)| section.starts_with(&format!("{outer}[]")));
@@ -578,26 +586,17 @@ fn default_file_documents_every_key() {
         all_on.push_str(line);
         all_on.push('\n');
     }
-    let findings = read_all(&all_on);
+    let (keys, problems) = keys_and_problems(&all_on, EXTENSIONS);
     let is_written = |key: &String| {
         // A table or list is documented by its keys.
         let inside = [format!("{key}."), format!("{key}[]")];
         written.iter().any(|name| name == key || inside.iter().any(|inside| name.starts_with(inside)))
     };
-    let settings = findings.known.iter().chain(&findings.asked).filter(|key| *key != "edition");
+    let settings = keys.iter().filter(|key| *key != "edition");
     let missing: Vec<_> = settings.filter(|key| !is_written(key)).collect();
     assert!(missing.is_empty(), "not in default.toml: {missing:?}");
-    let unknown: Vec<_> = findings.problems.iter().filter(|problem| problem.message.contains("unknown key")).collect();
+    let unknown: Vec<_> = problems.iter().filter(|problem| problem.message.contains("unknown key")).collect();
     assert!(unknown.is_empty(), "{unknown:#?}");
-}
-
-fn read_all(text: &str) -> super::reader::Findings {
-    let mut problems = Vec::new();
-    let tree = parse_file("default.toml", text, &mut problems);
-    assert_eq!(problems, [], "{text}");
-    let reader = Reader::default();
-    reader.root(&tree, |root| read::config(root, Vec::new(), &read::Host::default()));
-    reader.finish()
 }
 
 /// Invalid token keys are found before a node starts.
@@ -717,13 +716,13 @@ fn issuer_is_one_text_or_a_list_in_every_source() {
     let issuers = |value: &str| {
         let config = load("", &[("TICKWIRE_AUTH__JWT__ISSUER", value)], &[]).unwrap();
         assert_eq!(load(&config.to_toml(), &[], &[]).unwrap().auth, config.auth);
-        config.auth.jwt.issuers().map(str::to_owned).collect::<Vec<_>>()
+        config.auth.jwt.issuers
     };
     assert_eq!(issuers("Shop, Inc."), ["Shop, Inc."]);
     assert_eq!(issuers("[https://a.example, b.example]"), ["https://a.example", "b.example"]);
     check_problems("auth.jwt.issuer = []", &[], &[], &["auth.jwt.issuer: a list is empty"]);
-    let audiences = load("auth.jwt.audience = ['web', 'phone']", &[], &[]).unwrap().auth.jwt.audience;
-    assert_eq!(audiences.as_deref(), Some("web\nphone"));
+    let audiences = load("auth.jwt.audience = ['web', 'phone']", &[], &[]).unwrap().auth.jwt.audiences;
+    assert_eq!(audiences, ["web", "phone"]);
 }
 
 #[test]

@@ -132,7 +132,8 @@ fn file_from_windows_is_read() {
     ] {
         let mut file = tempfile::NamedTempFile::new().unwrap();
         file.write_all(&bytes).unwrap();
-        let config = Config::load(Sources { file: Some(file.path().to_owned()), ..Sources::default() }).unwrap();
+        let config =
+            Config::load(Sources { file: Some(file.path().to_owned()), ..Sources::default() }, EXTENSIONS).unwrap();
         assert_eq!(config.listen.http.port(), 1);
     }
 }
@@ -169,11 +170,18 @@ fn keys_whose_name_ends_in_file_can_be_set_by_variables() {
 /// For all other keys, a variable that ends in `_FILE` names a file with the value.
 #[test]
 fn all_keys_whose_name_ends_in_file_are_known_to_the_environment() {
-    let known = read_all("[[auth.key]]\n[[auth.jwt.pem]]\n[[feed]]\nkind = 'replay'").known;
+    let (known, _) = keys_and_problems("[[auth.key]]\n[[auth.jwt.pem]]\n[[feed]]\nkind = 'replay'", EXTENSIONS);
     // A secret can be set directly too, and so can an address with a password.
     let is_secret = |key: &str| key.contains("secret") || key.starts_with("store.");
     let file_keys: Vec<_> = known.iter().filter(|key| key.ends_with("_file") && !is_secret(key)).collect();
-    assert_eq!(file_keys, overrides::FILE_KEYS.iter().collect::<Vec<_>>());
+    assert!(file_keys.len() >= 2, "{file_keys:?}");
+
+    let file = written("neither a key nor a setting");
+    for key in file_keys {
+        let variable = format!("TICKWIRE_{}", key.replace('.', "__").to_uppercase());
+        let problems = load("", &[(&variable, file.path().to_str().unwrap())], &ISSUER_AND_AUDIENCE).unwrap_err();
+        assert!(problems.iter().all(|problem| problem.contains(&format!("{key}: "))), "{problems:?}");
+    }
 }
 
 #[test]
@@ -191,22 +199,14 @@ fn secret_with_newline_is_accepted_with_and_without_it() {
         let accepted: Vec<_> = secret.as_ref().unwrap().accepted().collect();
         assert_eq!(accepted, [SECRET.as_bytes(), with_newline.as_bytes()]);
     }
-    assert_eq!(config.warnings.len(), 3, "{:?}", config.warnings);
-    for (key, warning) in ["cluster.secret", "auth.jwt.hs256_secret", "auth.key[0].secret"].iter().zip(&config.warnings)
-    {
-        assert!(
-            warning.starts_with(key) && warning.contains("has a newline") && !warning.contains(SECRET),
-            "{warning}"
-        );
-    }
+    assert_eq!(config.warnings, [""; 0]);
 
-    // In a file, version 0.2.0 removed the newline too.
+    // The newline at the end of a file is never a part of the secret.
     let file = written(&with_newline);
     let config = load("", &[("TICKWIRE_CLUSTER__SECRET_FILE", file.path().to_str().unwrap())], &[]).unwrap();
     assert_eq!((config.cluster.secret, config.warnings.len()), (Some(Secret::new(SECRET)), 0));
 }
 
-/// Version 0.2.0 counted the newline, so such a secret may be one byte too short without it.
 #[test]
 fn secret_that_is_long_enough_only_with_its_newline_stays_valid() {
     let short = format!("{}\n", &SECRET[1..]);

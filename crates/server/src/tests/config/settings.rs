@@ -1,9 +1,9 @@
-//! [`Settings`]: what the entries of a configuration carry to the node.
+//! Whether a setting is set, or only has its default.
 
 use super::*;
 
 #[test]
-fn recorded_defaults_do_not_count_as_set() {
+fn defaults_do_not_count_as_set() {
     let own = settings("channel = [{pattern = 'room:*', kind = 'app'}]", &[]);
     assert_eq!((own.own_channels.len(), own.has_channel_entries, own.is_anonymous_write_set), (1, false, false));
     assert!(settings("auth.anonymous.write = false", &[]).is_anonymous_write_set);

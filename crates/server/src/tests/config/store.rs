@@ -44,16 +44,16 @@ fn store_is_embedded_wherever_a_directory_is_known() {
     assert_eq!(directory(&home, &["store.kind=redis", "store.url=redis://a"]), None);
 
     assert_eq!(Config::default().store.place, None);
-    assert_eq!(Config::parse("t.toml", "").unwrap().store.place, None);
+    assert_eq!(Config::parse("t.toml", "", EXTENSIONS).unwrap().store.place, None);
 }
 
 #[test]
 fn only_sizes_that_are_set_limit_undelivered_data() {
     let limits = |sets: &[&str]| {
         let text = "tick_log.path = '/ticks'\nsessions.path = '/sessions'";
-        let logs = settings(text, sets);
+        let logs = settings(text, sets).extension::<tickwire_pipelines::settings::PipelineSettings>().clone();
         let store = load(text, &[], sets).unwrap().store;
-        (store.bytes_max, logs.tick_log.unwrap().bytes, logs.sessions.log.unwrap().retention.bytes)
+        (store.bytes_max, logs.tick_log.unwrap().bytes, logs.session_log.unwrap().retention.bytes)
     };
 
     assert_eq!(limits(&[]), (u64::MAX, SizeLimit::WhileRoom(20 << 30), SizeLimit::WhileRoom(1 << 30)));

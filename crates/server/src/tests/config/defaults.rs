@@ -7,7 +7,8 @@ const MQTT: &str = "listen.mqtt=127.0.0.1:1";
 /// Everything that a configuration means to a node. `None` if it is invalid.
 fn meaning(text: &str, sets: &[&str]) -> Option<String> {
     let config = load(text, &[], sets).ok()?;
-    Some(format!("{:#?} {:#?} {:#?}", values(&config), config.channels, Settings::of(&config).unwrap()))
+    let values = format!("{:#?}", values(&config));
+    Some(values + &typed_values(config))
 }
 
 #[track_caller]
@@ -40,13 +41,14 @@ fn default_file_changes_nothing_beside_other_settings() {
         "auth.key=[{name='a', secret='sixteen-bytes-or-more', scopes=['edge'], publish=['a:*']}]",
         &edge,
     ] {
-        assert_same(meaning(default_text(), &[set]), Some(meaning("", &[set]).expect(set)), set);
+        assert_same(meaning(&default_text(EXTENSIONS), &[set]), Some(meaning("", &[set]).expect(set)), set);
     }
 }
 
 #[test]
 fn editing_a_line_of_the_default_file_is_like_writing_only_that_line() {
-    let lines: Vec<_> = default_text().lines().filter(|line| !line.is_empty() && !line.starts_with('#')).collect();
+    let text = default_text(EXTENSIONS);
+    let lines: Vec<_> = text.lines().filter(|line| !line.is_empty() && !line.starts_with('#')).collect();
     let mut header = "";
     for (index, line) in lines.iter().enumerate() {
         let Some((key, value)) = line.split_once(" = ") else {

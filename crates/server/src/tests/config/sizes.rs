@@ -44,7 +44,7 @@ fn wrong_file_gets_a_short_list_of_errors() {
         assert!(problems[100].starts_with("only the first 100 errors are listed"), "{}", problems[100]);
     }
     for (keys, is_shortened) in [(100, false), (101, true)] {
-        let errors = Config::parse("t.toml", &lines(keys, |i| format!("KEY_{i} = 1"))).unwrap_err();
+        let errors = Config::parse("t.toml", &lines(keys, |i| format!("KEY_{i} = 1")), EXTENSIONS).unwrap_err();
         assert_eq!(errors.is_shortened(), is_shortened);
     }
 }
@@ -64,7 +64,7 @@ fn error_repeats_only_the_start_of_a_long_line_or_key() {
 #[test]
 fn file_without_an_end_is_refused() {
     let endless = Sources { file: Some("/dev/zero".into()), ..Sources::default() };
-    let error = Config::load(endless).unwrap_err().to_string();
+    let error = Config::load(endless, EXTENSIONS).unwrap_err().to_string();
     assert_eq!(error, "/dev/zero has more than 8388608 bytes; name a configuration file");
     for key in ["auth.jwt.hs256_secret_file", "auth.jwt.pem_file", "auth.jwt.jwks_file", "bars.calendar"] {
         let file = "auth.jwt = {issuer = 'id', audience = 'prices'}";

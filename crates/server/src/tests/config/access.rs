@@ -5,7 +5,7 @@ use super::*;
 const LOCKED: &str = "auth.anonymous.read=false";
 
 fn summary(text: &str, sets: &[&str]) -> Vec<String> {
-    let lines = load(text, &[], sets).unwrap().access_summary().unwrap();
+    let lines = load(text, &[], sets).unwrap().access_summary();
     lines.iter().map(|(what, who)| format!("{what}: {who}")).collect()
 }
 
@@ -44,7 +44,8 @@ fn visitors_read_by_default_only_while_nothing_restricts_prices() {
 
     assert!(!reads("tick_log.path = 'ticks'\nmarket.delay = {'*' = '15m'}", &[]));
 
-    let (with_connect_hook, _) = Config::load_with_app(Sources::default(), true).0.unwrap();
+    let host = Host { has_connect_hook: true, ..Host::default() };
+    let with_connect_hook = Config::load_with_app(Sources::default(), &host).0.unwrap();
     assert!(!with_connect_hook.auth.anonymous.read);
 }
 
