@@ -12,7 +12,7 @@ use bytes::Bytes;
 use futures_util::stream;
 use tickwire_feeds::{BookOptions, Offered, QuoteSink, Refusal, SinkError};
 use tickwire_proto::v1::{PublishRequest, PublishResponse, market_service_client::MarketServiceClient};
-use tickwire_quotes::{PriceRange, Quote, Symbol};
+use tickwire_quotes::{PriceRange, Quote};
 use tokio::sync::mpsc;
 use tonic::{Code, Request, Streaming, metadata::MetadataValue, transport::Endpoint};
 

@@ -64,6 +64,7 @@ pub struct Args {
     json: bool,
 }
 
+/// Runs `tickwire check`.
 pub async fn run(args: Args) -> Outcome {
     let node = args.ports.resolve(Scope::Publish, false)?;
     let deadline = Instant::now() + args.within;

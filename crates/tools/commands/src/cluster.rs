@@ -104,6 +104,7 @@ struct Forget {
     json: bool,
 }
 
+/// Runs `tickwire cluster`.
 pub async fn run(args: Args) -> Outcome {
     match args.command {
         Command::Status(status) => show_status(status).await,

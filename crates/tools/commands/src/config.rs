@@ -173,6 +173,7 @@ fn config_path(path: std::ffi::OsString) -> Result<PathBuf, &'static str> {
     Ok(path.into())
 }
 
+/// Runs `tickwire config` with the settings that this program knows.
 pub fn run(args: Args, program: &Program) -> Outcome {
     match args.command {
         Command::Default => output::print(&default_text(tickwire_server::EXTENSIONS)),

@@ -38,8 +38,11 @@ const CONFIG_HELP: &str = "The configuration file of the node, which has its add
 /// A port of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Port {
+    /// `listen.http`.
     Public,
+    /// `listen.grpc`.
     Grpc,
+    /// `listen.admin`.
     Admin,
 }
 
@@ -127,6 +130,7 @@ pub struct ConnectionArgs {
 }
 
 impl ConnectionArgs {
+    /// The options `-c` and `--set`.
     pub fn config(&self) -> &ConfigArgs {
         &self.config
     }
@@ -192,6 +196,7 @@ impl ConnectionArgs {
 /// The public port of any node.
 #[derive(Debug, clap::Args)]
 pub struct PublicPort {
+    /// The options besides the address.
     #[command(flatten)]
     pub connection: ConnectionArgs,
     /// The address of a node: HOST:PORT, or a URL such as https://HOST. By default, that of --config or 127.0.0.1:4000
@@ -200,10 +205,12 @@ pub struct PublicPort {
 }
 
 impl PublicPort {
+    /// The node, with credentials for this scope.
     pub fn resolve(&self, scope: Scope) -> Result<Remote, Failure> {
         self.connection.resolve(Port::Public, self.url.as_ref(), Some(scope), false)
     }
 
+    /// The node, for a command that needs no scope.
     pub fn resolve_for_reading(&self) -> Result<Remote, Failure> {
         self.connection.resolve(Port::Public, self.url.as_ref(), None, false)
     }
@@ -222,6 +229,7 @@ struct AdminAddress {
 #[derive(Debug, clap::Args)]
 #[command(mut_arg("admin", |arg| arg.visible_alias("url")))]
 pub struct AdminPort {
+    /// The options besides the address.
     #[command(flatten)]
     pub connection: ConnectionArgs,
     #[command(flatten)]
@@ -229,6 +237,7 @@ pub struct AdminPort {
 }
 
 impl AdminPort {
+    /// The node at the first address, with credentials for the scope `admin`.
     pub fn resolve(&self) -> Result<Remote, Failure> {
         self.connection.resolve(Port::Admin, self.address.admin.first(), Some(Scope::Admin), false)
     }
@@ -249,6 +258,7 @@ pub struct BothPorts {
 }
 
 impl BothPorts {
+    /// The options besides the addresses.
     pub fn connection(&self) -> &ConnectionArgs {
         &self.public.connection
     }
@@ -268,7 +278,9 @@ impl BothPorts {
 /// A port of a node, and all that a command needs to use it.
 #[derive(Debug, Clone)]
 pub struct Remote {
+    /// The address of the port.
     pub url: Url,
+    /// The certificates for TLS.
     pub ca: CaArg,
     /// The scope that the command needs. `None` if it only reads.
     scope: Option<Scope>,

@@ -18,14 +18,17 @@ pub enum Failure {
 }
 
 impl Failure {
+    /// A failure with exit code 1.
     pub fn failed(message: impl fmt::Display + fmt::Debug + Send + Sync + 'static) -> Self {
         Self::Failed(anyhow::Error::msg(message))
     }
 
+    /// A mistake in the arguments or the configuration, with exit code 2.
     pub fn usage(message: impl fmt::Display) -> Self {
         Self::Usage(message.to_string())
     }
 
+    /// The exit code of the process.
     pub fn exit_code(&self) -> ExitCode {
         ExitCode::from(match self {
             Self::OutputClosed => 0,

@@ -69,6 +69,7 @@ fn print_labelled(label: &str, style: Style, message: &str) {
 pub struct StdoutWriter(BufWriter<PrintableJson<StdoutLock<'static>>>);
 
 impl StdoutWriter {
+    /// Locks standard output until the writer is dropped.
     pub fn stdout() -> Self {
         Self(BufWriter::new(PrintableJson::new(io::stdout().lock())))
     }
@@ -90,6 +91,7 @@ impl StdoutWriter {
     }
 }
 
+/// The failure for an error of standard output. A reader that has stopped early is no error.
 pub fn write_failure(error: io::Error) -> Failure {
     if error.kind() == io::ErrorKind::BrokenPipe {
         return Failure::OutputClosed;

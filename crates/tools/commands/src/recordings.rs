@@ -45,6 +45,7 @@ fn split_mapping(text: &str) -> Option<(&str, &str)> {
     Some((&text[..end], &text[end + 1..]))
 }
 
+/// The failure for an error of a replay. A wrong path or name counts as wrong usage.
 pub fn failure(error: ReplayError) -> Failure {
     match error {
         ReplayError::Recording(_) | ReplayError::Unnamed(_) => Failure::usage(error),

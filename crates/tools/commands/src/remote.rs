@@ -107,14 +107,17 @@ impl Url {
         }
     }
 
+    /// The whole URL.
     pub fn as_str(&self) -> &str {
         self.parsed.as_str()
     }
 
+    /// The protocol that the scheme names.
     pub fn protocol(&self) -> Protocol {
         if self.parsed.scheme().starts_with("grpc") { Protocol::Grpc } else { Protocol::Http }
     }
 
+    /// Whether the scheme asks for TLS.
     pub fn is_encrypted(&self) -> bool {
         ["https", "wss", "grpcs"].contains(&self.parsed.scheme())
     }
@@ -260,10 +263,13 @@ pub struct RejectedQuote {
 /// The result of one request.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PublishResult {
+    /// The number of accepted quotes.
     pub accepted: u64,
     /// Accepted quotes that had been accepted before. gRPC does not report this number.
     pub duplicates: u64,
+    /// The other quotes, with the reasons.
     pub rejected: Vec<RejectedQuote>,
+    /// Remarks about the accepted quotes.
     pub notices: Notices,
     /// When to send the retryable quotes again.
     pub retry_after: Option<Duration>,
@@ -275,6 +281,7 @@ pub struct PublishResult {
 pub struct Notices {
     /// The number of records that are in no bar.
     pub without_bar: u64,
+    /// Messages for the publisher.
     pub warnings: Vec<String>,
 }
 
@@ -309,8 +316,11 @@ struct ResponseBody {
 /// The encodings of quotes in a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ContentType {
+    /// One JSON object, or an array of them.
     Json,
+    /// One JSON object in each line.
     Ndjson,
+    /// A table with a header.
     Csv,
 }
 
@@ -343,6 +353,7 @@ pub struct ListedFields {
 }
 
 impl HttpPublisher {
+    /// A publisher for the node at this address, with an API key if there is one.
     pub async fn new(url: &Url, key: Option<String>, ca: &CaArg) -> Result<Self, Failure> {
         let endpoint = format!("{}/v1/quotes", url.base(ca).await?);
         Ok(Self { client: http_client(url, ca)?, endpoint, key })

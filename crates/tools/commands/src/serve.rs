@@ -44,6 +44,7 @@ pub struct Args {
 /// How long remaining tasks may take to end after the node has stopped.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// Runs a node until it has drained.
 pub fn run(args: Args, program: Program) -> Outcome {
     args.layers.refuse_unused_file()?;
     let (mut config, mut sources) = args.layers.load_for(&program)?;

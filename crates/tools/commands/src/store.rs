@@ -108,6 +108,7 @@ impl Source {
     }
 }
 
+/// Runs `tickwire store`.
 pub async fn run(args: Args) -> Outcome {
     match args.command {
         Command::Status(status) => show_status(status).await,

@@ -69,6 +69,7 @@ pub struct Args {
     json: bool,
 }
 
+/// Runs `tickwire token`.
 pub fn run(args: &Args) -> Outcome {
     if args.secret_file.is_none() {
         args.layers.warn_about_unused_file();

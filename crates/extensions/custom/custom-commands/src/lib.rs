@@ -38,10 +38,7 @@ pub struct Args {
     json: bool,
 }
 
-/// Runs the command.
-///
-/// # Errors
-/// The reason why it failed, which decides the exit code.
+/// Runs `tickwire call`.
 pub async fn run(args: Args) -> Outcome {
     if let Err(error) = serde_json::from_str::<Value>(&args.arguments) {
         return Err(Failure::usage(format!("the arguments are not JSON: {error}; write for example '{{\"a\": 1}}'")));

@@ -71,10 +71,7 @@ struct Send {
     json: bool,
 }
 
-/// Runs the command.
-///
-/// # Errors
-/// The reason why it failed, which decides the exit code.
+/// Runs `tickwire device`.
 pub async fn run(args: Args) -> Outcome {
     match args.command {
         Command::List(list) => show_list(list).await,

@@ -28,10 +28,7 @@ pub struct Args {
 }
 
 #[cfg(not(feature = "parquet"))]
-/// Runs the command.
-///
-/// # Errors
-/// The reason why it failed, which decides the exit code.
+/// Runs `tickwire export`.
 pub fn run(_: Args) -> Outcome {
     Err(Failure::usage("this build cannot write Parquet; use a released binary, or build with --features parquet"))
 }
@@ -53,10 +50,7 @@ mod parquet {
 
     use super::{Args, Failure, Outcome};
 
-    /// Runs the command.
-    ///
-    /// # Errors
-    /// The reason why it failed, which decides the exit code.
+    /// Runs `tickwire export`.
     pub fn run(args: Args) -> Outcome {
         if args.to.to_string_lossy().contains("://") {
             let cure = "export to a directory, and copy it to object storage with a tool such as rclone";

@@ -37,10 +37,7 @@ pub struct Args {
     json: bool,
 }
 
-/// Runs the command.
-///
-/// # Errors
-/// The reason why it failed, which decides the exit code.
+/// Runs `tickwire rewind`.
 pub async fn run(args: Args) -> Outcome {
     let order = json!({"kind": args.kind, "name": args.name, "to": args.to});
     let response = args.admin.resolve()?.post("/rewind", order.to_string().into(), DEADLINE).await?;

@@ -113,10 +113,7 @@ fn parse_name(text: &str) -> Result<String, String> {
     }
 }
 
-/// Runs the command.
-///
-/// # Errors
-/// The reason why it failed, which decides the exit code.
+/// Runs `tickwire logic`.
 pub fn run(args: Args) -> Outcome {
     match args.command {
         Command::Test(args) => test::run(args),

@@ -116,8 +116,11 @@ impl Credentials {
 /// How a command identifies itself.
 #[derive(Clone)]
 pub enum Login {
+    /// Without a credential.
     Anonymous,
+    /// With a client token.
     Token(String),
+    /// With an API key.
     Key(String),
 }
 
