@@ -1,4 +1,4 @@
-//! The program that `make bench-own` measures. It is not an example: its work on quotes never returns.
+//! The program that `make bench NAME=custom` measures. It is not an example: its work on quotes never returns.
 
 use std::{
     sync::Arc,
