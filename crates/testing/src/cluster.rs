@@ -36,7 +36,7 @@ pub struct Cluster<T> {
 
 struct TestNode {
     addresses: Addresses,
-    own_addresses: Vec<(String, SocketAddr)>,
+    custom_addresses: Vec<(String, SocketAddr)>,
     value: Weak<dyn Any + Send + Sync>,
     stop: Stop,
     /// `None` after the node has ended.
@@ -88,7 +88,7 @@ impl<T: Send + Sync + 'static> Cluster<T> {
         let value = node.program_value().expect("the program has started");
         self.nodes.push(TestNode {
             addresses: node.addresses(),
-            own_addresses: node.own_addresses().to_vec(),
+            custom_addresses: node.custom_addresses().to_vec(),
             value: Arc::downgrade(&value),
             stop: node.stop_handle(),
             run: Some(TaskTracker::new().spawn(Box::pin(node.run()))),
@@ -122,7 +122,9 @@ impl<T: Send + Sync + 'static> Cluster<T> {
             "admin" => Some(addresses.admin),
             "mqtt" => addresses.mqtt,
             "mqtts" => addresses.mqtts,
-            _ => self.nodes[node].own_addresses.iter().find(|own| own.0 == format!("listen.{name}")).map(|own| own.1),
+            _ => {
+                self.nodes[node].custom_addresses.iter().find(|own| own.0 == format!("listen.{name}")).map(|own| own.1)
+            }
         };
         address.unwrap_or_else(|| panic!("the node does not listen on listen.{name}"))
     }

@@ -46,12 +46,12 @@ pub use self::{
     licence::LicenceClaims,
     login_claim::short_digest,
     pem::SigningKey,
-    principal::{Identity, Principal, SavedRights},
+    principal::{Identity, Principal, SavedPermissions},
     roles::{Role, Roles},
     rsa::RsaAlgorithm,
     secret::{STRONG_SECRET_BYTES, Secret, digest_of, digests_equal},
     settings::{
-        Access, AnonymousRights, ApiKeyConfig, AuthConfig, AuthOptions, JwtConfig, PemConfig, PublishMode, Scope,
+        Access, AnonymousPermissions, ApiKeyConfig, AuthConfig, AuthOptions, JwtConfig, PemConfig, PublishMode, Scope,
     },
     signing::{Grant, MintError, Signer, mint, mint_with, mint_with_claims},
     user_grant::UserGrant,
@@ -71,7 +71,7 @@ pub struct Auth {
     token_keys: TokenKeys,
     rsa_algorithms: Vec<RsaAlgorithm>,
     claims: ClaimRules,
-    anonymous: AnonymousRights,
+    anonymous: AnonymousPermissions,
     /// With `auth.publish = "open"`, everyone has the scope `publish`.
     open: bool,
     keeps_claims: bool,

@@ -124,7 +124,7 @@ mod tests {
         for (limit, may_join) in [(vec!["hall:*".parse().unwrap()], true), (Vec::new(), false)] {
             let limited = auth.apply_limit(unasked.clone(), limit);
             let login = auth.restore_login(&Auth::save_login(&limited), 1).unwrap();
-            for principal in [login, Principal::restore(limited.identity().clone(), limited.save_rights())] {
+            for principal in [login, Principal::restore(limited.identity().clone(), limited.save_permissions())] {
                 assert_eq!(principal.may_join("hall:1", Access::Token).is_ok(), may_join);
                 assert!(principal.may_join("yard:1", Access::Token).is_err());
             }

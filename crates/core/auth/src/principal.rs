@@ -10,7 +10,7 @@ use super::licence::Licence;
 use super::login::{SAVED_IMPLIED, SavedLogin};
 use super::pattern_set::PatternSet;
 use super::roles::Role;
-use crate::{Access, AnonymousRights, Scope};
+use crate::{Access, AnonymousPermissions, Scope};
 
 /// The sender of a request or the owner of a socket, with or without credentials.
 #[derive(Clone, Debug)]
@@ -19,7 +19,7 @@ pub struct Principal {
     scopes: Vec<Scope>,
     /// `None` without credentials. Then only the settings of the channel apply.
     rights: Option<Rights>,
-    anonymous: AnonymousRights,
+    anonymous: AnonymousPermissions,
     expires_at: Option<u64>,
     claims: Option<Arc<[u8]>>,
     /// The beginning of the digest of an API key. Several keys can have one name.
@@ -79,7 +79,7 @@ struct Rights {
 
 /// The rights that another node must know to deliver messages to a client that is offline.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct SavedRights {
+pub struct SavedPermissions {
     /// Whether it has the scope `devices`.
     pub may_use_devices: bool,
     /// The topics that it may read, as patterns.
@@ -89,7 +89,7 @@ pub struct SavedRights {
 const TOKEN: &str = "a client token";
 
 impl Principal {
-    pub(super) fn anonymous(anonymous: AnonymousRights, scopes: Vec<Scope>) -> Self {
+    pub(super) fn anonymous(anonymous: AnonymousPermissions, scopes: Vec<Scope>) -> Self {
         Self {
             identity: Identity::Anonymous,
             scopes,
@@ -262,12 +262,12 @@ impl Principal {
     }
 
     /// The rights to read, for another node.
-    pub fn save_rights(&self) -> SavedRights {
+    pub fn save_permissions(&self) -> SavedPermissions {
         let allow = self.rights.iter().flat_map(|rights| rights.allow.texts());
         let allow = allow.chain(self.roles().flat_map(|role| &role.allow).map(ToString::to_string));
         // The mark alone stands for a limit without patterns.
         let limit = self.limit_texts().into_iter().flat_map(|texts| texts.into_iter().chain([String::new()]));
-        SavedRights {
+        SavedPermissions {
             may_use_devices: self.may_use_devices().is_ok(),
             allow: allow.chain(limit.map(|text| format!("{LIMIT_MARK}{text}"))).collect(),
         }
@@ -289,7 +289,7 @@ impl Principal {
     }
 
     /// A client that is offline. It has no right to send.
-    pub fn restore(identity: Identity, saved: SavedRights) -> Self {
+    pub fn restore(identity: Identity, saved: SavedPermissions) -> Self {
         let scopes = if saved.may_use_devices { vec![Scope::Devices] } else { Vec::new() };
         let (limit, allow): (Vec<_>, Vec<_>) = saved.allow.iter().partition(|text| text.starts_with(LIMIT_MARK));
         let allow = allow.iter().filter_map(|pattern| pattern.parse().ok()).collect();
@@ -480,4 +480,4 @@ impl Principal {
     }
 }
 
-const NO_RIGHTS: AnonymousRights = AnonymousRights { read: false, write: false };
+const NO_RIGHTS: AnonymousPermissions = AnonymousPermissions { read: false, write: false };

@@ -34,7 +34,7 @@ impl Auth {
     }
 
     /// Whether the settings no longer have the API key of a client, or give it fewer rights or less time.
-    pub fn is_key_withdrawn(&self, principal: &Principal) -> bool {
+    pub fn is_key_revoked(&self, principal: &Principal) -> bool {
         // The client ends at its expiry in any case, with another reason.
         const BEFORE_ANY_EXPIRY: u64 = 0;
         let Some((name, print)) = principal.key() else { return false };

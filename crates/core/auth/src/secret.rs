@@ -12,28 +12,28 @@ pub const STRONG_SECRET_BYTES: usize = 32;
 pub struct Secret {
     text: String,
     /// A second spelling that signers or peers may use, such as the secret with the newline that `echo` has added.
-    released_text: Option<String>,
+    alternative_text: Option<String>,
 }
 
 impl Secret {
     /// Wraps a secret.
     pub fn new(text: impl Into<String>) -> Self {
-        Self { text: text.into(), released_text: None }
+        Self { text: text.into(), alternative_text: None }
     }
 
     /// Also accepts another text for this secret.
-    pub fn with_released_text(self, text: String) -> Self {
-        Self { released_text: (text != self.text).then_some(text), ..self }
+    pub fn with_alternative_text(self, text: String) -> Self {
+        Self { alternative_text: (text != self.text).then_some(text), ..self }
     }
 
     /// The other text that is accepted, if there is one.
-    pub fn released_text(&self) -> Option<&[u8]> {
-        self.released_text.as_deref().map(str::as_bytes)
+    pub fn alternative_text(&self) -> Option<&[u8]> {
+        self.alternative_text.as_deref().map(str::as_bytes)
     }
 
     /// All texts that are accepted for this secret. The first one is the secret itself.
     pub fn accepted(&self) -> impl Iterator<Item = &[u8]> {
-        std::iter::once(self.expose()).chain(self.released_text())
+        std::iter::once(self.expose()).chain(self.alternative_text())
     }
 
     /// The bytes of the secret, for signing and comparing.
@@ -59,7 +59,7 @@ impl Secret {
 
 impl PartialEq for Secret {
     fn eq(&self, other: &Self) -> bool {
-        self.matches(other.expose()) && self.released_text == other.released_text
+        self.matches(other.expose()) && self.alternative_text == other.alternative_text
     }
 }
 

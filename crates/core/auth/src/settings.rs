@@ -10,7 +10,7 @@ pub struct AuthConfig {
     /// Who may publish quotes.
     pub publish: PublishMode,
     /// Permissions of clients without a token.
-    pub anonymous: AnonymousRights,
+    pub anonymous: AnonymousPermissions,
     /// API keys.
     pub keys: Vec<ApiKeyConfig>,
     /// Client tokens.
@@ -60,7 +60,7 @@ pub enum PublishMode {
 
 /// Permissions of clients without a token. A `[[channel]]` can override them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct AnonymousRights {
+pub struct AnonymousPermissions {
     /// Join topics and read quotes.
     pub read: bool,
     /// Send in rooms.

@@ -30,7 +30,7 @@ pub(super) fn defaults() -> AuthConfig {
         audiences: Vec::new(),
         leeway: Duration::from_secs(5),
     };
-    let anonymous = AnonymousRights { read: true, write: false };
+    let anonymous = AnonymousPermissions { read: true, write: false };
     AuthConfig { publish: PublishMode::Key, anonymous, keys: Vec::new(), jwt }
 }
 

@@ -1,7 +1,7 @@
 //! The state of a live feed's subscriptions, for each symbol and channel. It decides which prices are recent, and what to request again.
 //!
 //! A protocol only reports what arrives, as [`Observation`]s, and carries out each [`Retry`]. The rules do no I/O and take the time as an
-//! argument. The ADR *live means recent* gives their reasons.
+//! argument. docs/design/market-data.md#live-means-recent gives their reasons.
 
 mod clock;
 mod instrument;

@@ -1,6 +1,6 @@
 //! The rules by which the nodes of a cluster save, load and expire bars. The server and the simulator both run them.
 //!
-//! The ADR *saves-add-bars* explains why the rules are safe.
+//! docs/design/bars.md#a-save-adds-to-the-stored-bars explains why the rules are safe.
 #![allow(clippy::missing_errors_doc, reason = "every error is that of a store")]
 
 mod acquisition;

@@ -1,7 +1,7 @@
 //! Quotes that a feed has read from a partition of a message broker.
 //!
 //! Such a quote can arrive again after any crash, and the tick log must have it at least once.
-//! The ADR *feeds from brokers* has the rules.
+//! docs/design/pipelines.md#feeds-from-message-brokers has the rules.
 
 use tickwire_faults::mutated;
 use tickwire_pubsub::Stamp;

@@ -9,7 +9,7 @@ use tickwire_access::{
     settings::{ActiveSettings, Route},
 };
 use tickwire_channels::Kind;
-use tickwire_config::{Config, own_ports::OwnAddress};
+use tickwire_config::{Config, custom_listeners::ListenerAddress};
 use tickwire_node::{
     Node,
     extension::{Extension, Phase, Registry},
@@ -48,7 +48,7 @@ struct CustomExtension(Option<Arc<CustomCode>>);
 ///
 /// # Errors
 /// If an address cannot be bound.
-pub fn bind_listeners(program: &Program, config: &Config) -> Result<Vec<(OwnAddress, Bound)>, BindError> {
+pub fn bind_listeners(program: &Program, config: &Config) -> Result<Vec<(ListenerAddress, Bound)>, BindError> {
     let used =
         config.listen.custom.iter().filter(|set| program.listeners.iter().any(|listener| listener.name == set.name));
     used.map(|set| Ok((set.clone(), bind(&set.key(), set.address)?))).collect()
@@ -58,7 +58,7 @@ pub fn bind_listeners(program: &Program, config: &Config) -> Result<Vec<(OwnAddr
 /// adds nothing.
 pub fn register(
     code: Option<Arc<CustomCode>>,
-    listeners: Vec<(OwnAddress, Bound)>,
+    listeners: Vec<(ListenerAddress, Bound)>,
     node: &Node,
     registry: &mut Registry,
 ) {
@@ -100,9 +100,9 @@ impl Extension for CustomExtension {
     }
 
     fn channel(&self, settings: &ActiveSettings, route: Route) -> Option<Arc<dyn Kind>> {
-        let Route::UserCode(index) = route else { return None };
+        let Route::Custom(index) = route else { return None };
         let code = self.0.as_ref().expect("a program with channels has custom code");
-        Some(Arc::new(CustomKind::new(code, index, Gate::of_own_channel(&settings.own_channels[index]))))
+        Some(Arc::new(CustomKind::new(code, index, Gate::of_custom_channel(&settings.custom_channels[index]))))
     }
 }
 

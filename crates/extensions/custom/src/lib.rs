@@ -174,7 +174,7 @@ impl CustomCode {
         devices: &Arc<Devices>,
         states: &Arc<States>,
     ) -> io::Result<Option<Arc<Self>>> {
-        if !program.has_own_code() {
+        if !program.has_custom_code() {
             return Ok(None);
         }
 

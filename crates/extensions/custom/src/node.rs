@@ -38,7 +38,7 @@ impl Node {
     /// payload exceeds `limits.outbox_bytes` or 8 MiB.
     pub fn broadcast(&self, topic: &str, event: &str, payload: impl Into<Payload>) -> Result<(), Error> {
         lifecycle::warn_before_join("Node::broadcast");
-        let is_custom = matches!(self.0.core.settings.load().route_of(topic), Some(Route::UserCode(_)));
+        let is_custom = matches!(self.0.core.settings.load().route_of(topic), Some(Route::Custom(_)));
         let unmatched = || {
             format!("no channel of the program has the topic {:?}; for a room, use broadcast_to_room", truncated(topic))
         };

@@ -68,7 +68,7 @@ impl Client {
 
     fn check_settings(&self) -> Result<(), Error> {
         let settings = self.code.core.settings.load();
-        if matches!(settings.route_of(self.topic()), Some(Route::UserCode(index)) if settings.own_channels[index].presence)
+        if matches!(settings.route_of(self.topic()), Some(Route::Custom(index)) if settings.custom_channels[index].presence)
         {
             return Err("track would list the client twice; remove presence = true from its [[channel]]".into());
         }

@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use tickwire_access::{
     mount::Mount,
-    topic_names::{CLUSTER_EVENTS, DEVICE_EVENTS, INTERNAL_PREFIX, OWN_STATE_PREFIX},
+    topic_names::{CLUSTER_EVENTS, CUSTOM_STATE_PREFIX, DEVICE_EVENTS, INTERNAL_PREFIX},
 };
 use tickwire_config::{ChannelRule, Config, ConfigErrors, Extension, Host, Origin, Problem, Sources};
 use tickwire_market::TICKER_PREFIX;
@@ -96,7 +96,7 @@ impl Program {
 
     /// Whether the program adds anything.
     #[must_use]
-    pub fn has_own_code(&self) -> bool {
+    pub fn has_custom_code(&self) -> bool {
         self.create.is_some()
     }
 
@@ -130,7 +130,7 @@ impl Program {
                 if self.settings.is_none() && table.is_set() {
                     config.warnings.push("[app] has no effect, because this program has no own settings".to_owned());
                 }
-                config.warnings.extend(self.unused_rules(&config.own_channels));
+                config.warnings.extend(self.unused_rules(&config.custom_channels));
                 config.warnings.extend(address_warnings(&self.listeners, &config));
                 Ok((config, apply))
             }
@@ -185,7 +185,7 @@ impl Program {
 /// without passing its join function.
 fn check_pattern(text: &str) -> Result<(), String> {
     let pattern = Pattern::parse_strict(text).map_err(|error| format!("the program's channel {text:?} {error}"))?;
-    let prefixes = [TICKER_PREFIX, OCCUPANCY_PREFIX, INTERNAL_PREFIX, OWN_STATE_PREFIX];
+    let prefixes = [TICKER_PREFIX, OCCUPANCY_PREFIX, INTERNAL_PREFIX, CUSTOM_STATE_PREFIX];
     let prefixes = prefixes.map(|prefix| Pattern::Prefix(prefix.into()));
     let events = [CLUSTER_EVENTS, DEVICE_EVENTS].map(|topic| Pattern::Exact(topic.into()));
     let covers = |one: &Pattern, (Pattern::Exact(other) | Pattern::Prefix(other)): &Pattern| one.matches(other);

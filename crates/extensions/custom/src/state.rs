@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tickwire_access::topic_names::OWN_STATE_PREFIX;
+use tickwire_access::topic_names::CUSTOM_STATE_PREFIX;
 use tickwire_config::DEFAULT_STATE;
 use tickwire_pubsub::Topic;
 use tickwire_shared::state::{ChangeProblem, StateGuard, StateSnapshot, read_change};
@@ -54,5 +54,5 @@ impl Node {
 }
 
 fn topic_of(name: &str) -> String {
-    format!("{OWN_STATE_PREFIX}{name}")
+    format!("{CUSTOM_STATE_PREFIX}{name}")
 }

@@ -158,7 +158,7 @@ impl Extension for Gateways {
     }
 
     fn channel(&self, settings: &ActiveSettings, route: Route) -> Option<Arc<dyn Kind>> {
-        let is_topic = matches!(settings.entry_on(route)?.rule.kind, ChannelKind::Topic { .. });
+        let is_topic = matches!(settings.channel_on(route)?.rule.kind, ChannelKind::Topic { .. });
         is_topic.then(|| Arc::new(MessagesKind { devices: Arc::clone(&self.devices) }) as _)
     }
 }

@@ -11,7 +11,7 @@ use tickwire_access::{
     topic_names::INTERNAL_PREFIX,
 };
 use tickwire_auth::{Role, Roles};
-use tickwire_config::{Access, AnonymousRights, topic_words::BOOK_PREFIX};
+use tickwire_config::{Access, AnonymousPermissions, topic_words::BOOK_PREFIX};
 use tickwire_edge_rules::{Channel, Rules};
 use tickwire_market::Delays;
 use tickwire_pubsub::Pattern;
@@ -69,7 +69,7 @@ pub(crate) fn encode(core: &CoreRules) -> Rules {
         channels,
         anonymous_read: core.anonymous.read,
         anonymous_write: core.anonymous.write,
-        permissions_script: core.rights_script.as_deref().map(str::to_owned),
+        permissions_script: core.permissions_script.as_deref().map(str::to_owned),
         allow: core.allow.clone(),
         publish: core.publish.clone(),
     }
@@ -85,8 +85,8 @@ pub(crate) fn decode(rules: &Rules) -> CoreRules {
     CoreRules {
         channels: channels.into_iter().map(decode_channel).collect(),
         books_join: internal.iter().find(|it| it.pattern == books_pattern()).map(|it| decode_access(&it.join)),
-        anonymous: AnonymousRights { read: rules.anonymous_read, write: rules.anonymous_write },
-        rights_script: rules.permissions_script.as_deref().map(Arc::from),
+        anonymous: AnonymousPermissions { read: rules.anonymous_read, write: rules.anonymous_write },
+        permissions_script: rules.permissions_script.as_deref().map(Arc::from),
         entitlements_claim: claim.filter(|claim| claim != NO_CLAIM || roles.is_empty()),
         limits_connections: limit_sessions(&roles) && setting(LOGINS).next().is_none(),
         roles,

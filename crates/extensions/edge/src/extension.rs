@@ -124,7 +124,7 @@ impl Observable for Edge {
         }
         let linked: HashSet<_> = rows.iter().filter_map(|row| row.get("site")?.as_str().map(str::to_owned)).collect();
         let settings = self.parts.node.settings.load();
-        let absent = settings.config.site_keys.keys().filter(|name| !linked.contains(*name));
+        let absent = settings.config.edge_keys.keys().filter(|name| !linked.contains(*name));
         rows.extend(absent.map(|name| row(json!({"site": name, "state": "absent"}))));
     }
 }

@@ -81,7 +81,7 @@ pub(super) struct GuardUses {
 impl GuardUses {
     pub(super) fn of(settings: &ActiveSettings, name: &str) -> Self {
         Self {
-            rights: settings.rights_script.as_deref() == Some(name),
+            rights: settings.permissions_script.as_deref() == Some(name),
             topics: settings.channels.iter().any(|setting| setting.guard.as_deref() == Some(name)),
         }
     }
@@ -103,7 +103,7 @@ pub(super) fn check_guards(
 
     let uses = GuardUses::of(settings, name);
     let mut warnings = Vec::new();
-    if (uses.rights || uses.topics) && !manifest.is_for_edge && !settings.config.site_keys.is_empty() {
+    if (uses.rights || uses.topics) && !manifest.is_for_edge && !settings.config.edge_keys.is_empty() {
         warnings
             .push("the script has no edge = true, so edge locations refuse the clients that it would check".to_owned());
     }
@@ -168,7 +168,7 @@ pub(super) fn check_guards(
 pub(super) fn edge_locations_without_states(settings: &ActiveSettings, manifest: &Manifest) -> Vec<String> {
     let warning = |state: &String| {
         let topic = topic_of(state);
-        let locations = settings.config.site_keys.keys().map(String::as_str);
+        let locations = settings.config.edge_keys.keys().map(String::as_str);
         let locations: Vec<_> = locations
             .filter(|location| settings.authorize(settings.edge_node(location), Action::ReadForCode, &topic).is_err())
             .collect();

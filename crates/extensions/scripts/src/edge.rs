@@ -36,7 +36,7 @@ impl Scripts {
         if !settings.is_edge() {
             return Vec::new();
         }
-        let rights = settings.rights_script.as_deref().map(|name| {
+        let rights = settings.permissions_script.as_deref().map(|name| {
             Check::new(format!("script {name}"), self.problem_of(name, |version| version.manifest().has(Hook::Rights)))
         });
 

@@ -34,8 +34,8 @@ impl Extension for ScriptsExtension {
                 Phase::Running => {
                     node.supervise("logic", scripts, Scripts::run);
                     let settings = node.settings.load();
-                    let has_guards =
-                        settings.rights_script.is_some() || settings.channels.iter().any(|entry| entry.guard.is_some());
+                    let has_guards = settings.permissions_script.is_some()
+                        || settings.channels.iter().any(|entry| entry.guard.is_some());
                     if has_guards && tokio::time::timeout(LOAD_TIMEOUT, scripts.loaded()).await.is_err() {
                         tracing::warn!(
                             "node starts without its scripts; their guards refuse clients until it has them"

@@ -91,7 +91,7 @@ impl Extension for Shared {
     }
 
     fn channel(&self, settings: &ActiveSettings, route: Route) -> Option<Arc<dyn Kind>> {
-        let entry = settings.entry_on(route)?;
+        let entry = settings.channel_on(route)?;
         let gate = entry.gate;
         Some(match &entry.rule.kind {
             ChannelKind::State(rule) => {

@@ -11,7 +11,7 @@ use tickwire_auth::{AuthError, Identity, MissingPermission, Principal};
 use tickwire_channels::SocketInfo;
 use tickwire_config::{
     Access, ChannelKind, ChannelRule,
-    edge::{SiteKey, is_listed, rooms_in},
+    edge::{EdgeKey, is_listed, rooms_in},
 };
 use tickwire_market::TICKER_PREFIX;
 
@@ -24,7 +24,7 @@ pub const FORBIDDEN: AuthError = AuthError::Forbidden(MissingPermission::Join);
 pub enum Actor<'a> {
     Client(&'a Principal),
     /// An edge node, with its key. A reload may have removed the key.
-    EdgeNode(Option<&'a SiteKey>),
+    EdgeNode(Option<&'a EdgeKey>),
     /// A part of this node, or an operator on the admin port.
     Server,
 }
@@ -77,7 +77,7 @@ pub(super) enum Content {
 impl Gate {
     pub(super) const CLOSED: Self = Self::read_only(Content::Closed, Access::Nobody);
 
-    /// The gate of a `[[channel]]` rule. `ActiveSettings::entry_gate` adds what applies only to some of its names.
+    /// The gate of a `[[channel]]` rule. `ActiveSettings::channel_gate` adds what applies only to some of its names.
     pub(super) fn of_rule(rule: &ChannelRule, has_guard: bool) -> Self {
         let content = match rule.kind {
             ChannelKind::Ticker => Content::MarketData,
@@ -96,7 +96,7 @@ impl Gate {
         }
     }
 
-    pub fn of_own_channel(rule: &ChannelRule) -> Self {
+    pub fn of_custom_channel(rule: &ChannelRule) -> Self {
         Self { content: Content::Local, is_screened: true, ..Self::of_rule(rule, false) }
     }
 
@@ -166,7 +166,7 @@ impl Gate {
         client.check_limit(name)
     }
 
-    fn admits_edge_node(self, key: &SiteKey, action: Action, name: &str) -> bool {
+    fn admits_edge_node(self, key: &EdgeKey, action: Action, name: &str) -> bool {
         match (self.content, action) {
             (Content::MarketData, Action::Read) => is_listed(&key.allow, name),
             // A catch-all of another kind can own the name of a ticker, but an edge node would not apply it to quotes.

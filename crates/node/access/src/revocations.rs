@@ -25,9 +25,9 @@ const USERS_MIN: usize = 50_000;
 
 /// Why the permissions of a client have ended before its credential expired.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum RightsEnd {
+pub enum Revocation {
     Disconnected,
-    KeyWithdrawn,
+    KeyRevoked,
     /// The client gets the permissions that its token has now by logging in again, as after an expiry.
     TokenOutdated,
 }
@@ -51,31 +51,31 @@ type WatchKey = (Arc<str>, u64);
 #[derive(Debug)]
 struct Watched {
     principal: Principal,
-    end: OnceLock<RightsEnd>,
+    end: OnceLock<Revocation>,
     waker: AtomicWaker,
 }
 
 /// Reports a revocation to a connection that no worker serves.
 #[derive(Debug)]
-pub struct RightsWatch {
+pub struct RevocationWatch {
     revocations: Arc<Revocations>,
     key: WatchKey,
     watched: Arc<Watched>,
 }
 
-impl RightsEnd {
+impl Revocation {
     /// The stable code of `docs/codes.md`.
     pub fn code(self) -> &'static str {
         match self {
             Self::Disconnected => "disconnected",
-            Self::KeyWithdrawn => "key_withdrawn",
+            Self::KeyRevoked => "key_withdrawn",
             Self::TokenOutdated => "token_expired",
         }
     }
 
     /// Counts and logs a connection that ends with its key. A disconnect is logged where it is requested.
     pub(super) fn report(self, principal: &Principal) {
-        if self == Self::KeyWithdrawn {
+        if self == Self::KeyRevoked {
             let cause =
                 format_args!("{:?} was removed or has fewer permissions", principal.name().map_or("", |name| name));
             telemetry::refused(self.code(), "a connection ends with its API key", &cause);
@@ -128,12 +128,12 @@ impl Revocations {
         }
         let name = Arc::from(user);
         for (_, watched) in self.watched.lock().range((Arc::clone(&name), 0)..=(name, u64::MAX)) {
-            watched.check(|principal| self.is_disconnected(principal).then_some(RightsEnd::Disconnected));
+            watched.check(|principal| self.is_disconnected(principal).then_some(Revocation::Disconnected));
         }
     }
 
     /// Checks all watched clients.
-    pub(super) fn check_all(&self, end_of: impl Fn(&Principal) -> Option<RightsEnd>) {
+    pub(super) fn check_all(&self, end_of: impl Fn(&Principal) -> Option<Revocation>) {
         let all: Vec<_> = self.watched.lock().values().map(Arc::clone).collect();
         all.iter().for_each(|watched| watched.check(&end_of));
     }
@@ -142,19 +142,19 @@ impl Revocations {
     pub(super) fn watch(
         self: &Arc<Self>,
         principal: &Principal,
-        end_of: impl Fn(&Principal) -> Option<RightsEnd>,
-    ) -> Option<RightsWatch> {
+        end_of: impl Fn(&Principal) -> Option<Revocation>,
+    ) -> Option<RevocationWatch> {
         let key = (Arc::clone(principal.name()?), self.last_watch.fetch_add(1, Ordering::Relaxed));
         let watched =
             Arc::new(Watched { principal: principal.clone(), end: OnceLock::new(), waker: AtomicWaker::new() });
         self.watched.lock().insert(key.clone(), Arc::clone(&watched));
         watched.check(end_of);
-        Some(RightsWatch { revocations: Arc::clone(self), key, watched })
+        Some(RevocationWatch { revocations: Arc::clone(self), key, watched })
     }
 }
 
 impl Watched {
-    fn check(&self, end_of: impl Fn(&Principal) -> Option<RightsEnd>) {
+    fn check(&self, end_of: impl Fn(&Principal) -> Option<Revocation>) {
         if let Some(end) = end_of(&self.principal).filter(|end| self.end.set(*end).is_ok()) {
             end.report(&self.principal);
             self.waker.wake();
@@ -162,22 +162,22 @@ impl Watched {
     }
 }
 
-impl RightsWatch {
+impl RevocationWatch {
     pub fn principal(&self) -> &Principal {
         &self.watched.principal
     }
 
-    pub fn end(&self) -> Option<RightsEnd> {
+    pub fn end(&self) -> Option<Revocation> {
         self.watched.end.get().copied()
     }
 
-    pub fn poll_end(&self, context: &Context<'_>) -> Poll<RightsEnd> {
+    pub fn poll_end(&self, context: &Context<'_>) -> Poll<Revocation> {
         self.watched.waker.register(context.waker());
         self.end().map_or(Poll::Pending, Poll::Ready)
     }
 }
 
-impl Drop for RightsWatch {
+impl Drop for RevocationWatch {
     fn drop(&mut self) {
         self.revocations.watched.lock().remove(&self.key);
     }
@@ -192,7 +192,9 @@ mod tests {
         let revocations = Arc::<Revocations>::default();
         let login = |name: &str| revocations.identified(Principal::of_certificate(name.into()));
         let watch = |client| {
-            revocations.watch(&client, |it| revocations.is_disconnected(it).then_some(RightsEnd::Disconnected)).unwrap()
+            revocations
+                .watch(&client, |it| revocations.is_disconnected(it).then_some(Revocation::Disconnected))
+                .unwrap()
         };
         let open = watch(login("ann"));
         let other = watch(login("anna"));

@@ -11,7 +11,7 @@ use arc_swap::ArcSwap;
 use http::HeaderMap;
 use tickwire_auth::{Auth, AuthError, AuthOptions, Identity, LicenceClaims, Principal, TokenError, is_credential};
 use tickwire_config::{
-    Access, AnonymousRights, AuthConfig, ChannelKind, ChannelRule, Config, DevKey, DocConfig, StateConfig,
+    Access, AnonymousPermissions, AuthConfig, ChannelKind, ChannelRule, Config, DevKey, DocConfig, StateConfig,
 };
 use tickwire_market::{Delays, Instruments, Symbol};
 use tickwire_pubsub::Pattern;
@@ -27,7 +27,7 @@ use crate::{
     gate::Denied,
     mount::{Mount, Transport},
     permissions::Gate,
-    revocations::{Revocations, RightsEnd, RightsWatch},
+    revocations::{Revocation, RevocationWatch, Revocations},
     topic_names::DEVICE_PREFIX,
 };
 
@@ -70,7 +70,7 @@ impl SettingsHandle {
     }
 
     /// Reports when a client's permissions are revoked, even if that has already happened since its login.
-    pub fn watch_rights(&self, principal: &Principal) -> Option<RightsWatch> {
+    pub fn watch_revocation(&self, principal: &Principal) -> Option<RevocationWatch> {
         self.load().fixed.revocations.watch(principal, |principal| self.load().end_of(principal))
     }
 
@@ -86,16 +86,16 @@ pub struct ActiveSettings {
     pub config: Config,
     pub auth: Arc<Auth>,
     /// The permissions of clients without a token.
-    pub anonymous: AnonymousRights,
+    pub anonymous: AnonymousPermissions,
     /// At an edge node, the rules of the core cluster. They allow nothing until it has sent them.
     pub core_rules: Option<Arc<CoreRules>>,
     /// `auth.logic`
-    pub rights_script: Option<Arc<str>>,
+    pub permissions_script: Option<Arc<str>>,
     pub mounts: Vec<Arc<Mount>>,
     /// All `[[channel]]` rules. [`channel_of`](Self::channel_of) finds the rule of a topic.
     pub channels: Vec<ChannelSetting>,
     /// The rules of custom channels, in their order. Only Phoenix clients can use their topics.
-    pub own_channels: Vec<ChannelRule>,
+    pub custom_channels: Vec<ChannelRule>,
     pub fixed: FixedParts,
     /// The instruments of the file, and those of their delayed copies.
     pub instruments: Arc<Instruments>,
@@ -116,7 +116,7 @@ pub struct ActiveSettings {
 #[derive(Debug, Clone)]
 pub struct FixedParts {
     /// The patterns of custom channels.
-    pub own_patterns: Vec<Pattern>,
+    pub custom_patterns: Vec<Pattern>,
     pub has_connect_hook: bool,
     pub topic_types: Vec<TopicTypePattern>,
     pub revocations: Arc<Revocations>,
@@ -151,22 +151,25 @@ pub struct RoomRule {
 impl ActiveSettings {
     pub fn new(config: Config, core_rules: Option<Arc<CoreRules>>, auth: Arc<Auth>, fixed: FixedParts) -> Self {
         let mounts = Mount::all(&config);
-        let configured = &config.own_channels;
+        let configured = &config.custom_channels;
         let rule = |pattern| {
             let rule = configured.iter().find(|rule| rule.pattern == pattern);
-            rule.cloned().unwrap_or_else(|| ChannelRule::of_own_channel(pattern))
+            rule.cloned().unwrap_or_else(|| ChannelRule::of_custom_channel(pattern))
         };
-        let mut own_channels: Vec<_> = fixed.own_patterns.iter().cloned().map(rule).collect();
+        let mut custom_channels: Vec<_> = fixed.custom_patterns.iter().cloned().map(rule).collect();
         let (channels, routes) = match core_rules.as_deref() {
             None => {
                 let guards = &config.channel_guards;
                 let setting = |rule| ChannelSetting::new(rule, guards.get(&rule.pattern.to_string()).cloned());
-                (config.channels.iter().map(setting).collect(), Routes::new(&config, &fixed.topic_types, &own_channels))
+                (
+                    config.channels.iter().map(setting).collect(),
+                    Routes::new(&config, &fixed.topic_types, &custom_channels),
+                )
             }
             Some(core) => {
                 let (rules, guards): (Vec<_>, Vec<_>) = core_rules::channels(&config, core).into_iter().unzip();
-                let absent = core_rules::narrow_own_channels(&mut own_channels, core);
-                let routes = Routes::at_edge(&rules, &fixed.topic_types, &own_channels, absent);
+                let absent = core_rules::narrow_custom_channels(&mut custom_channels, core);
+                let routes = Routes::at_edge(&rules, &fixed.topic_types, &custom_channels, absent);
                 (rules.iter().zip(guards).map(|(rule, guard)| ChannelSetting::new(rule, guard)).collect(), routes)
             }
         };
@@ -180,14 +183,14 @@ impl ActiveSettings {
             has_delays: !delays.is_empty() || config.instruments.iter().any(|(_, it)| !it.feed_delay.is_zero()),
             delays,
             anonymous: anonymous(&config, core_rules.as_deref()),
-            rights_script: rights_script(&config, core_rules.as_deref()),
+            permissions_script: permissions_script(&config, core_rules.as_deref()),
             core_rules,
             fixed,
             config,
             auth,
             mounts,
             channels,
-            own_channels,
+            custom_channels,
             routes,
             events: Arc::new(EVENTS_ROOM.clone()),
         }
@@ -224,14 +227,14 @@ impl ActiveSettings {
 
     /// The `[[channel]]` rule of a topic. Topics that the server or custom code serves have none.
     pub fn channel_of(&self, topic: &str) -> Option<&ChannelSetting> {
-        self.entry_on(self.routes.find(topic)?)
+        self.channel_on(self.routes.find(topic)?)
     }
 
     /// The `[[channel]]` rule of a route.
-    pub fn entry_on(&self, route: Route) -> Option<&ChannelSetting> {
+    pub fn channel_on(&self, route: Route) -> Option<&ChannelSetting> {
         match route {
             Route::Channel(index) => Some(&self.channels[index]),
-            Route::UserCode(_)
+            Route::Custom(_)
             | Route::TopicType(_)
             | Route::Watchlist
             | Route::Occupancy
@@ -253,7 +256,7 @@ impl ActiveSettings {
                 let catch_all = self.channels.iter().find(|setting| setting.rule.pattern.matches(topic));
                 catch_all.filter(|setting| matches!(setting.rule.kind, ChannelKind::Topic { .. }))
             }
-            Route::UserCode(_) | Route::Operators | Route::Internal | Route::CoreRoom(_) | Route::NotAtEdge => None,
+            Route::Custom(_) | Route::Operators | Route::Internal | Route::CoreRoom(_) | Route::NotAtEdge => None,
         }
     }
 
@@ -286,7 +289,7 @@ impl ActiveSettings {
         match self.routes.find(topic)? {
             Route::Channel(index) => self.channels[index].room.as_ref(),
             Route::Operators => Some(&self.events),
-            Route::UserCode(_)
+            Route::Custom(_)
             | Route::TopicType(_)
             | Route::Watchlist
             | Route::Occupancy
@@ -328,7 +331,7 @@ impl ActiveSettings {
             // The demo endpoint accepts any text as a token. A text that is not a credential gives the permissions of
             // an anonymous client.
             Err(error) if self.config.demo.enabled && self.is_not_a_credential(&error) => Ok(self.auth.anonymous()),
-            outcome => self.apply_rights(outcome?, Some(address)).await,
+            outcome => self.apply_permissions(outcome?, Some(address)).await,
         }
     }
 
@@ -355,14 +358,14 @@ impl ActiveSettings {
 
     /// Identifies the sender of a request that reads or joins topics.
     pub async fn identify_request(&self, headers: &HeaderMap, address: Option<IpAddr>) -> Result<Principal, Denied> {
-        self.apply_rights(self.auth.identify_request(headers).await?, address).await
+        self.apply_permissions(self.auth.identify_request(headers).await?, address).await
     }
 
     /// Asks the script of `auth.logic` for the topics of a client. Until then, the client may use none.
-    pub async fn apply_rights(&self, principal: Principal, address: Option<IpAddr>) -> Result<Principal, Denied> {
+    pub async fn apply_permissions(&self, principal: Principal, address: Option<IpAddr>) -> Result<Principal, Denied> {
         self.report_unknown_groups(&principal);
         let principal = self.fixed.revocations.identified(principal);
-        let Some(script) = self.rights_script.as_ref().filter(|_| principal.awaits_limit()) else {
+        let Some(script) = self.permissions_script.as_ref().filter(|_| principal.awaits_limit()) else {
             return Ok(principal);
         };
         let patterns = self.fixed.authorizer.rights(script, &principal, address).await?;
@@ -374,14 +377,14 @@ impl ActiveSettings {
     }
 
     /// Why the permissions of a client have been revoked since its login, if they have.
-    pub fn end_of(&self, principal: &Principal) -> Option<RightsEnd> {
-        if self.auth.is_key_withdrawn(principal) {
-            return Some(RightsEnd::KeyWithdrawn);
+    pub fn end_of(&self, principal: &Principal) -> Option<Revocation> {
+        if self.auth.is_key_revoked(principal) {
+            return Some(Revocation::KeyRevoked);
         }
         if self.auth.is_token_outdated(principal) {
-            return Some(RightsEnd::TokenOutdated);
+            return Some(Revocation::TokenOutdated);
         }
-        self.fixed.revocations.is_disconnected(principal).then_some(RightsEnd::Disconnected)
+        self.fixed.revocations.is_disconnected(principal).then_some(Revocation::Disconnected)
     }
 
     /// The guard of a topic.
@@ -433,12 +436,12 @@ impl ChannelSetting {
     }
 }
 
-fn anonymous(config: &Config, core_rules: Option<&CoreRules>) -> AnonymousRights {
+fn anonymous(config: &Config, core_rules: Option<&CoreRules>) -> AnonymousPermissions {
     core_rules.map_or(config.auth.anonymous, |core| core_rules::anonymous(config, core))
 }
 
-fn rights_script(config: &Config, core_rules: Option<&CoreRules>) -> Option<Arc<str>> {
-    core_rules.map_or(&config.rights_script, |core| &core.rights_script).clone()
+fn permissions_script(config: &Config, core_rules: Option<&CoreRules>) -> Option<Arc<str>> {
+    core_rules.map_or(&config.permissions_script, |core| &core.permissions_script).clone()
 }
 
 /// Whether a limit or a record applies to every user.
@@ -474,9 +477,9 @@ pub fn new_auth(
     let options = AuthOptions {
         licence_claims: licence_claims(config, core_rules),
         counts_users: counts_users(config),
-        has_limits: rights_script(config, core_rules).is_some(),
+        has_limits: permissions_script(config, core_rules).is_some(),
         reader_keys: config.reader_keys.clone(),
-        edge_keys: config.site_keys.iter().map(|(name, key)| (name.clone(), Arc::clone(&key.allow))).collect(),
+        edge_keys: config.edge_keys.iter().map(|(name, key)| (name.clone(), Arc::clone(&key.allow))).collect(),
         rsa_algorithms: config.rsa_algorithms.clone(),
     };
     match before {

@@ -15,14 +15,14 @@ pub const OF_COPIES: &str = ":delayed";
 pub const CLUSTER_EVENTS: &str = "events:cluster";
 
 /// The beginning of the topics of the shared states of custom code.
-pub const OWN_STATE_PREFIX: &str = "app-state:";
+pub const CUSTOM_STATE_PREFIX: &str = "app-state:";
 
 /// The state with the versions of all scripts. The internal prefix is doubled, because topics with a single one relay
 /// the messages of rooms.
 pub const SCRIPTS_STATE: &str = "\u{1}\u{1}logic";
 
 /// The state that says how far the core cluster has published the queued messages of each edge node.
-pub const SITES_STATE: &str = "\u{1}\u{1}sites";
+pub const EDGE_QUEUES_STATE: &str = "\u{1}\u{1}sites";
 
 /// The events of devices, for API keys with the scope `devices`.
 pub const DEVICE_EVENTS: &str = "events:devices";

@@ -11,7 +11,7 @@ use tickwire_rooms::RoomBounds;
 use tickwire_trust::ClientTls;
 
 use crate::{
-    Entry, Problem, edge::SiteKey, extension::AnySettings, pre_shared_keys::PskEncodings, read::mounted::KeptSections,
+    Entry, Problem, edge::EdgeKey, extension::AnySettings, pre_shared_keys::PskEncodings, read::mounted::KeptSections,
     sections::*,
 };
 
@@ -28,7 +28,7 @@ pub struct Config {
 
     pub auth: AuthConfig,
     /// The keys of edge locations, by their names.
-    pub site_keys: BTreeMap<String, SiteKey>,
+    pub edge_keys: BTreeMap<String, EdgeKey>,
     /// The lists `allow` of the API keys without scopes, by their names.
     pub reader_keys: BTreeMap<String, Arc<[Pattern]>>,
     /// Which API keys are binary keys for DTLS.
@@ -36,7 +36,7 @@ pub struct Config {
     /// `auth.jwt.tls`
     pub jwks_tls: ClientTls,
     /// `auth.logic`: the script that limits the topics of clients.
-    pub rights_script: Option<Arc<str>>,
+    pub permissions_script: Option<Arc<str>>,
     pub licence_claims: LicenceClaims,
     /// `auth.jwt.rsa_algorithms`
     pub rsa_algorithms: Vec<RsaAlgorithm>,
@@ -59,11 +59,11 @@ pub struct Config {
     /// Which channel serves which topics. The first rule that matches a topic applies.
     pub channels: Vec<ChannelRule>,
     /// The channel rules of the kind `app`, which apply to custom code.
-    pub own_channels: Vec<ChannelRule>,
+    pub custom_channels: Vec<ChannelRule>,
     /// The scripts that guard channel rules, by the pattern of the rule.
     pub channel_guards: BTreeMap<String, Arc<str>>,
     /// Whether the operator has written channel rules, beside the built-in ones.
-    pub has_channel_entries: bool,
+    pub has_channel_rules: bool,
     pub presence: PresenceConfig,
 
     /// The feeds that each node runs for itself.
@@ -127,6 +127,6 @@ impl Config {
 
     /// Whether a script guards logins or channels.
     pub fn has_guards(&self) -> bool {
-        self.rights_script.is_some() || !self.channel_guards.is_empty()
+        self.permissions_script.is_some() || !self.channel_guards.is_empty()
     }
 }

@@ -6,7 +6,7 @@ use tickwire_pubsub::Pattern;
 
 /// The lists of an `[[auth.key]]` with the scope `edge`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SiteKey {
+pub struct EdgeKey {
     pub allow: Arc<[Pattern]>,
     pub publish: Arc<[Pattern]>,
     pub devices: Arc<[Pattern]>,

@@ -28,7 +28,7 @@ pub struct TreeNode {
     pub(super) key_origin: Origin,
     pub item: Item,
     /// The text with the newline or the quotes that were around it, if there were any. Only secrets need it.
-    pub(super) released_text: Option<String>,
+    pub(super) alternative_text: Option<String>,
     /// The file from which a variable has read the value.
     pub(super) file: Option<String>,
 }
@@ -51,7 +51,7 @@ pub enum Item {
 
 impl TreeNode {
     pub(super) fn new(origin: Origin, item: Item) -> Self {
-        Self { key_origin: origin.clone(), origin, item, released_text: None, file: None }
+        Self { key_origin: origin.clone(), origin, item, alternative_text: None, file: None }
     }
 
     pub(super) fn table(origin: Origin) -> Self {
@@ -127,7 +127,7 @@ pub(super) fn merge(lower: &mut TreeNode, mut upper: TreeNode) {
             *slot = item;
             lower.origin = upper.origin;
             lower.key_origin = upper.key_origin;
-            lower.released_text = upper.released_text;
+            lower.alternative_text = upper.alternative_text;
         }
     }
 }

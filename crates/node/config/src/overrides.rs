@@ -176,8 +176,8 @@ fn plain_value(text: &str, origin: &Origin) -> TreeNode {
         Some(Item::Text(inner)) => (inner.as_str(), without_line_end(inner)),
         _ => (text, without_quotes(without_line_end(text))),
     };
-    let released_text = (plain != verbatim).then(|| verbatim.to_owned());
-    TreeNode { released_text, ..TreeNode::new(origin.clone(), Item::Raw(plain.to_owned())) }
+    let alternative_text = (plain != verbatim).then(|| verbatim.to_owned());
+    TreeNode { alternative_text, ..TreeNode::new(origin.clone(), Item::Raw(plain.to_owned())) }
 }
 
 /// Removes one pair of quotes around a text, with the spaces around them.

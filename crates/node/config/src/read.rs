@@ -114,11 +114,11 @@ pub(super) fn config(
         cluster,
         is_edge,
         auth,
-        site_keys: details.site_keys,
+        edge_keys: details.edge_keys,
         reader_keys: details.reader_keys,
         psk_encodings: details.psk_encodings,
         jwks_tls: details.jwks_tls,
-        rights_script: details.script,
+        permissions_script: details.script,
         licence_claims: details.licence_claims,
         rsa_algorithms: details.rsa_algorithms,
         is_anonymous_write_set: details.is_anonymous_write_set,
@@ -132,9 +132,9 @@ pub(super) fn config(
         examples,
         sockets,
         channels: Vec::new(),
-        own_channels: Vec::new(),
+        custom_channels: Vec::new(),
         channel_guards: BTreeMap::new(),
-        has_channel_entries: false,
+        has_channel_rules: false,
         presence: root.fixed_section("presence", presence),
         feeds: feeds.local,
         feed_books: feeds.books,
@@ -180,17 +180,17 @@ fn set_channel_rules(root: &Section<'_>, config: &mut Config) -> Channels {
     let gateways = Gateways {
         has_mqtt: config.has_mqtt,
         has_coap: config.listen.coap.or(config.listen.coaps).is_some(),
-        has_own_ports: !config.listen.custom.is_empty(),
-        has_site_messages: config.site_keys.values().any(|key| !key.publish.is_empty()),
+        has_custom_listeners: !config.listen.custom.is_empty(),
+        has_edge_messages: config.edge_keys.values().any(|key| !key.publish.is_empty()),
     };
     let built_in = root.section("topics", built_in::groups);
     let channels = channel::channels(root, config.auth.anonymous, gateways, built_in);
     let examples = if config.examples.enabled { built_in::example_channels() } else { Vec::new() };
 
     config.channels = [examples, channels.rules.clone()].concat();
-    config.own_channels.clone_from(&channels.custom);
+    config.custom_channels.clone_from(&channels.custom);
     config.channel_guards.clone_from(&channels.guards);
-    config.has_channel_entries = channels.has_operator_rules;
+    config.has_channel_rules = channels.has_operator_rules;
     channels
 }
 

@@ -5,7 +5,7 @@ use std::{net::SocketAddr, num::NonZeroU32, sync::Arc, time::Duration};
 
 use http::HeaderName;
 pub use tickwire_auth::{
-    Access, AnonymousRights, ApiKeyConfig, AuthConfig, JwtConfig, PemConfig, PublishMode, Scope, Secret,
+    Access, AnonymousPermissions, ApiKeyConfig, AuthConfig, JwtConfig, PemConfig, PublishMode, Scope, Secret,
 };
 use tickwire_channels::{Pattern, handshake::Origins};
 use tickwire_cluster::{DiscoveryConfig, MeshTls, balance::BalanceRule};
@@ -17,7 +17,7 @@ use tickwire_market::{
 use tickwire_presence::OnLimit;
 use tickwire_store::{RedisConfig, StoreConfig};
 
-use super::{network::Network, own_ports::OwnAddress};
+use super::{custom_listeners::ListenerAddress, network::Network};
 pub use crate::certificates::TlsFiles;
 
 /// `[node]`: the name and zone of this node.
@@ -49,7 +49,7 @@ pub struct ListenConfig {
     /// CoAP over DTLS and TLS. `None`: the port is closed.
     pub coaps: Option<SocketAddr>,
     /// `listen.app`, and then `listen.app_tls`.
-    pub custom: Vec<OwnAddress>,
+    pub custom: Vec<ListenerAddress>,
     /// TLS on the public ports.
     pub tls: Option<TlsFiles>,
 }

@@ -18,7 +18,7 @@ impl Config {
         let rules: Vec<_> = effective.map(|(_, rule)| rule).collect();
         let mut lines = market_data(&rules, self);
         let others = rules.into_iter().filter(|rule| rule.kind != ChannelKind::Ticker);
-        lines.extend(self.own_channels.iter().chain(others).map(|rule| other_topics(rule, self)));
+        lines.extend(self.custom_channels.iter().chain(others).map(|rule| other_topics(rule, self)));
         let mut add = |what: &str, who: String| lines.push((what.to_owned(), who));
         let publishers = match self.auth.publish {
             _ if self.is_edge => "nobody, because this is an edge node".to_owned(),
@@ -33,8 +33,8 @@ impl Config {
         if self.auth.keys.iter().any(|key| key.scopes.contains(&Scope::Devices)) {
             add("command devices", keys_with(self, Scope::Devices));
         }
-        if !self.site_keys.is_empty() {
-            add("connect edge nodes", key_names(self.site_keys.keys().map(String::as_str).collect()));
+        if !self.edge_keys.is_empty() {
+            add("connect edge nodes", key_names(self.edge_keys.keys().map(String::as_str).collect()));
         }
         if self.demo.enabled {
             add("broadcast on any topic", "anyone, because demo.enabled is set".to_owned());
@@ -148,7 +148,7 @@ fn tokens(config: &Config) -> String {
     let licence = &config.licence_claims;
     let claim = licence.entitlements.as_ref().map(|claim| format!(" and the instruments in {claim:?}"));
     let roles = if licence.roles.is_empty() { "" } else { " and what their roles grant" };
-    let script = match &config.rights_script {
+    let script = match &config.permissions_script {
         Some(script) if licence.grants_topics() => format!("; the script {script} narrows that"),
         Some(script) => format!("; the script {script} narrows that, and decides alone without the claim"),
         None => String::new(),

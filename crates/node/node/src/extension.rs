@@ -58,7 +58,7 @@ pub trait Extension: Observable {
 #[derive(Clone, Copy)]
 pub enum Phase<'a> {
     /// The store is about to be loaded. If other nodes have data directories too, saved topics must wait for those.
-    Loading(Option<&'a AwaitsFolders>),
+    Loading(Option<&'a AwaitsDirectories>),
     /// The store is loaded, unless that takes too long. No client or quote has arrived yet.
     Loaded,
     /// The public ports accept connections.
@@ -89,4 +89,4 @@ pub enum Phase<'a> {
 
 /// Whether the new leader of a topic must wait for the data directories of absent nodes. The arguments are the nodes
 /// that the leader knows, and whether one of them has the topic.
-pub type AwaitsFolders = Arc<dyn Fn(&[NodeId], bool) -> bool + Send + Sync>;
+pub type AwaitsDirectories = Arc<dyn Fn(&[NodeId], bool) -> bool + Send + Sync>;

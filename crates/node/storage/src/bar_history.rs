@@ -74,7 +74,7 @@ impl BarArchive {
     }
 
     /// Answers the requests of an edge node.
-    pub fn serve_site(self: &Arc<Self>, may_read: MayRead, handlers: &mut Handlers) {
+    pub fn serve_edge_node(self: &Arc<Self>, may_read: MayRead, handlers: &mut Handlers) {
         let reader = Arc::clone(self);
         handlers.serve(move |_, ReadHistory(ReadBars { symbol, query, price })| {
             let is_allowed = may_read(&symbol.ticker_topic()) && query.limit <= SITE_BARS_MAX;

@@ -35,7 +35,7 @@ pub use self::{
     copy_bars::{BarHistory, OwnBars, ReadCopyProgress},
     imported::{Imported, ImportedList, SeriesName},
     kept_bars::series_of,
-    last_day::LastDay,
+    last_day::SymbolStatistics,
     list::QuotesPage,
     other_past::with_other_past,
     prices::Prices,
@@ -85,7 +85,7 @@ impl Quotes {
     }
 
     /// Answers the requests of an edge node, for the whole cluster.
-    pub fn serve_site(self: &Arc<Self>, may_read: MayRead, handlers: &mut Handlers) {
+    pub fn serve_edge_node(self: &Arc<Self>, may_read: MayRead, handlers: &mut Handlers) {
         let quotes = Arc::clone(self);
         handlers.serve(move |_, ListQuotes { after, limit }| {
             Arc::clone(&quotes).list_for_edge_node(after, limit.min(Market::LIST_MAX), Arc::clone(&may_read))

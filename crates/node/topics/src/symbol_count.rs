@@ -88,7 +88,7 @@ impl TopicType for SymbolCountTopicType {
         }))
     }
 
-    fn has_copies_at_sites(&self) -> bool {
+    fn opens_at_edge_nodes(&self) -> bool {
         true
     }
 }

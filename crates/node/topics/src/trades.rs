@@ -54,7 +54,7 @@ impl TopicType for TradesTopicType {
         Updates::Log
     }
 
-    fn has_copies_at_sites(&self) -> bool {
+    fn opens_at_edge_nodes(&self) -> bool {
         true
     }
 

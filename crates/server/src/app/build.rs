@@ -103,7 +103,7 @@ impl App {
         let grpc = bind("listen.grpc", config.listen.grpc)?;
         let admin = bind("listen.admin", config.listen.admin)?;
         let device_ports = DevicePorts::bind(&config)?;
-        let own_ports = bind_listeners(&program, &config)?;
+        let custom_listeners = bind_listeners(&program, &config)?;
         let [mqtt, mqtts] = device_ports.mqtt_addresses();
         let addresses = Addresses {
             http: http.address,
@@ -114,7 +114,7 @@ impl App {
             mqtts,
         };
         let coap_addresses = device_ports.coap_addresses();
-        let own_addresses = own_ports.iter().map(|(set, bound)| (set.key(), bound.address)).collect();
+        let custom_addresses = custom_listeners.iter().map(|(set, bound)| (set.key(), bound.address)).collect();
         let development_key = DevelopmentKey::create(&config, &addresses);
         let root = Tasks::new();
         let plan = Plan {
@@ -126,11 +126,11 @@ impl App {
             development_key: development_key.key(),
             root: &root,
         };
-        let (server, registry) = extensions::build(&plan, device_ports, own_ports)?;
+        let (server, registry) = extensions::build(&plan, device_ports, custom_listeners)?;
         server.close_streams_on_drain();
         let ports = server.ports([http, grpc, admin], registry)?;
         let node = Arc::new(server);
-        Ok(Self { node, addresses, own_addresses, coap_addresses, ports, development_key, root, sources: None })
+        Ok(Self { node, addresses, custom_addresses, coap_addresses, ports, development_key, root, sources: None })
     }
 }
 

@@ -55,11 +55,11 @@ impl Server {
     /// The kind of channel for a route, with its presence and its guard.
     fn kind(&self, settings: &Arc<ActiveSettings>, route: Route) -> Arc<dyn Kind> {
         let topic_type = TopicTypeKind { catalog: Arc::clone(&self.catalog), settings: Arc::clone(settings), route };
-        let entry = settings.entry_on(route);
+        let entry = settings.channel_on(route);
         let (rule, gate) = match (entry, route) {
             (Some(entry), _) => (&entry.rule, entry.gate),
-            (None, Route::UserCode(index)) => {
-                (&settings.own_channels[index], Gate::of_own_channel(&settings.own_channels[index]))
+            (None, Route::Custom(index)) => {
+                (&settings.custom_channels[index], Gate::of_custom_channel(&settings.custom_channels[index]))
             }
             (None, Route::Watchlist) => {
                 let backlogs = Arc::clone(self.workers.pool().backlogs());

@@ -126,7 +126,7 @@ impl Server {
     }
 
     async fn hand_over_rooms(&self) {
-        let gives_up_directory = self.lifecycle.departure.is_retirement() && self.persistence.has_folder();
+        let gives_up_directory = self.lifecycle.departure.is_retirement() && self.persistence.has_data_directory();
         let _members = if gives_up_directory { self.join_saved_rooms().await } else { Vec::new() };
         self.rooms.rules.leave().await;
     }

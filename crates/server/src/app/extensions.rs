@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Once};
 
-use tickwire_config::{Extension, own_ports::OwnAddress};
+use tickwire_config::{Extension, custom_listeners::ListenerAddress};
 use tickwire_custom as custom;
 use tickwire_custom::{CustomCode, QuoteTap, settings::CustomSettings};
 use tickwire_delayed as delayed;
@@ -55,7 +55,7 @@ pub(crate) type Registration = Box<dyn FnOnce(&Arc<Node>, &mut Registry)>;
 pub(super) fn build(
     plan: &Plan<'_>,
     device_ports: DevicePorts,
-    custom_listeners: Vec<(OwnAddress, Bound)>,
+    custom_listeners: Vec<(ListenerAddress, Bound)>,
 ) -> Result<(Server, Registry), BuildError> {
     let Plan { config, program, .. } = plan;
     let runtime = Runtime::build(plan)?;
@@ -86,7 +86,7 @@ pub(super) fn build(
 
     // The parts that the sockets call.
     let has_gateways =
-        config.has_mqtt || config.listen.coap.or(config.listen.coaps).is_some() || program.has_own_code();
+        config.has_mqtt || config.listen.coap.or(config.listen.coaps).is_some() || program.has_custom_code();
     let devices = Arc::new(Devices::new(Arc::clone(&core), has_gateways, Arc::clone(&runner) as _));
     messages.read_from(&devices.broker);
     let gateways = Gateways::new(Arc::clone(&devices));

@@ -34,7 +34,7 @@ impl Server {
         self.start_derived_values();
         self.supervise("store", &self.persistence, Persistence::run);
         self.supervise("store cache", &self.persistence, Persistence::run_cache);
-        self.supervise("folders", &self.persistence, Persistence::watch_folders);
+        self.supervise("folders", &self.persistence, Persistence::watch_data_directories);
         if let Some(budget) = MemoryBudget::of(&self.settings.load().config) {
             let histories = Histories {
                 market: self.market.clone(),

@@ -9,7 +9,7 @@ use std::{
 };
 
 use futures_util::FutureExt as _;
-use tickwire_node::extension::{AwaitsFolders, Phase};
+use tickwire_node::extension::{AwaitsDirectories, Phase};
 use tickwire_pubsub::{MemberState, NodeId};
 use tickwire_runtime::cluster::ExpectedNodes;
 use tickwire_store::StoreError;
@@ -42,14 +42,14 @@ impl Server {
     /// Loads the store. Its values wait for the folders of the other nodes. Call it before the first link.
     pub(super) async fn load_saved(self: &Arc<Self>) -> Result<(), StoreError> {
         let are_awaited = Arc::new(AtomicBool::new(true));
-        let awaits = (self.mode.is_in_cluster() && self.persistence.has_folder()).then(|| {
+        let awaits = (self.mode.is_in_cluster() && self.persistence.has_data_directory()).then(|| {
             let observer = Arc::downgrade(&self.observer);
             let at_start = Arc::clone(&are_awaited);
             Arc::new(move |peers: &[NodeId], has_content: bool| {
                 // Two nodes have each topic, so one loss hides none.
                 let may_be_lost = || observer.upgrade().is_some_and(|it| it.lost_lately(peers, LOST_FOLDERS_WAIT) >= 2);
                 at_start.load(Ordering::Relaxed) || (!has_content && may_be_lost())
-            }) as AwaitsFolders
+            }) as AwaitsDirectories
         });
         self.enter(Phase::Loading(awaits.as_ref())).await;
         self.persistence.load_at_start().await?;
@@ -64,7 +64,7 @@ impl Server {
 
         // A data directory that names no peers may have replaced a lost one.
         let are_awaited = has_other_directories
-            || (self.mode.is_in_cluster() && self.persistence.has_folder() && !self.sees_expected_nodes());
+            || (self.mode.is_in_cluster() && self.persistence.has_data_directory() && !self.sees_expected_nodes());
         self.market.await_folders(are_awaited);
         are_directories_awaited.store(are_awaited, Ordering::Relaxed);
         let node = Arc::clone(self);

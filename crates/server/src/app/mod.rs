@@ -60,7 +60,7 @@ pub struct Addresses {
 pub struct App {
     node: Arc<Server>,
     addresses: Addresses,
-    own_addresses: Vec<(String, SocketAddr)>,
+    custom_addresses: Vec<(String, SocketAddr)>,
     ports: Vec<Port>,
     coap_addresses: [Option<SocketAddr>; 2],
     development_key: DevelopmentKey,
@@ -83,8 +83,8 @@ impl App {
 
     /// The addresses of the custom listeners, with the keys of their settings.
     #[must_use]
-    pub fn own_addresses(&self) -> &[(String, SocketAddr)] {
-        &self.own_addresses
+    pub fn custom_addresses(&self) -> &[(String, SocketAddr)] {
+        &self.custom_addresses
     }
 
     /// The value of a program that has [started](Self::start_program).
@@ -137,7 +137,7 @@ impl App {
     /// # Errors
     /// If the node cannot open its store, if one of its essential tasks failed again and again, or if its last save failed.
     pub async fn run(self) -> Result<(), Failed> {
-        let Self { node, addresses, own_addresses: _, ports, coap_addresses, development_key, root, sources } = self;
+        let Self { node, addresses, custom_addresses: _, ports, coap_addresses, development_key, root, sources } = self;
         let stop = node.lifecycle.stop.clone();
         let admin_tasks = root.branch();
         let (public, internal) = ports.into_iter().partition(|port: &Port| port.kind().is_public);

@@ -279,13 +279,13 @@ impl Reloader {
         }
         let core_rules = old.core_rules.clone();
         let is_same = config.auth == old.config.auth
-            && config.rights_script == old.rights_script
+            && config.permissions_script == old.permissions_script
             && config.sessions.counts_logins == old.config.sessions.counts_logins
             && config.licence_claims == old.config.licence_claims
             && config.reader_keys == old.config.reader_keys
             && settings::counts_users(&config) == settings::counts_users(&old.config)
             && config.rsa_algorithms == old.config.rsa_algorithms;
-        let auth = match is_same && config.site_keys == old.config.site_keys && core_rules.is_none() {
+        let auth = match is_same && config.edge_keys == old.config.edge_keys && core_rules.is_none() {
             true => Arc::clone(&old.auth),
             false => Arc::new(settings::new_auth(
                 &config,

@@ -13,13 +13,13 @@ impl Server {
     /// Resolves when the folders of the node are no longer needed. An error says why they still are.
     pub(super) async fn retire(&self) -> Result<(), String> {
         let departure = &self.lifecycle.departure;
-        if self.persistence.has_folder() {
+        if self.persistence.has_data_directory() {
             let symbols = self.market.symbols();
             let sessions = self.disconnects.sessions.count();
             if symbols + sessions > 0 {
                 return Err(format!("no other node has taken {symbols} symbols and {sessions} sessions"));
             }
-            departure.step("history", Box::pin(self.persistence.retire_folder())).await;
+            departure.step("history", Box::pin(self.persistence.retire_data_directory())).await;
         }
         self.enter_together(Phase::Retiring).await;
         Ok(())

@@ -8,7 +8,7 @@ use tickwire_topics::{
     books::BookTopicType,
     occupancy::OccupancyTopicType,
     quotes::Quotes,
-    reading::{Catalog, EntryTopicTypes, TopicType},
+    reading::{Catalog, ChannelTopicTypes, TopicType},
     room::{RoomTopicType, Rooms},
     symbol_count::SymbolCountTopicType,
     ticker::TickerTopicType,
@@ -38,7 +38,7 @@ pub(super) fn catalog(
         None => topic_type,
     };
     let rooms = Arc::new(RoomTopicType { rooms: Arc::clone(rooms), is_single_node: runtime.peers.is_single_node() });
-    let entries = EntryTopicTypes {
+    let entries = ChannelTopicTypes {
         tickers: Arc::new(TickerTopicType(market.clone())),
         states: Arc::clone(&hooks.states),
         events: Arc::clone(&rooms) as _,

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use tickwire_feeds::replay::{MapOrigin, Replay, ReplayConfig, ReplayError, SymbolMap};
 use tickwire_quotes::{SignedSymbols, Symbol, table::Columns};
-use tickwire_sinks::{log::LogFolder, playback::replay_logs};
+use tickwire_sinks::{log::LogDirectory, playback::replay_logs};
 
 use crate::failure::{Failure, Outcome};
 
@@ -76,8 +76,8 @@ impl Recordings {
         config.columns.clone_from(&self.columns);
         config.symbols = SymbolMap::new(self.mappings.clone()).from_origin(MapOrigin::Option);
         set(&mut config);
-        if paths.iter().any(|path| LogFolder::is_at(path)) {
-            let logs = paths.iter().map(|path| LogFolder::open(path)).collect::<Result<_, _>>();
+        if paths.iter().any(|path| LogDirectory::is_at(path)) {
+            let logs = paths.iter().map(|path| LogDirectory::open(path)).collect::<Result<_, _>>();
             return Ok(replay_logs(logs.map_err(Failure::usage)?, &config, self.mappings.clone()));
         }
         let replay = Replay::open(config, signed).map_err(failure)?;

@@ -52,7 +52,7 @@ pub fn run(args: Args, program: Program) -> Outcome {
         Err(TelemetryError::Taken) => tracing::warn!("the program has its own logger, so [log] has no effect"),
         started => started.map_err(Failure::usage)?,
     }
-    if program.has_own_code() {
+    if program.has_custom_code() {
         allocator::check();
     }
     raise_open_files();

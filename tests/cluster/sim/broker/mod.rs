@@ -82,7 +82,7 @@ fn finder(mutation: BrokerMutation) -> (Scenario, &'static str) {
         StalledClientAwaited => (waiting::slow_reader, "stops its publisher"),
         ExpiredCommandRepeated | DeadlineRestarted => (waiting::late_commands, "an expired command"),
         RemovalForgotten | ExpiryForgotten => (waiting::old_folder, "is back"),
-        SiteMessageIsNew => (waiting::retained_at_sites, "an older message"),
+        EdgeMessageIsNew => (waiting::retained_at_sites, "an older message"),
     }
 }
 

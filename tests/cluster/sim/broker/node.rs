@@ -14,8 +14,8 @@ use futures_util::{
 };
 use parking_lot::Mutex;
 use tickwire_broker::{
-    Broker, BrokerParts, Credential, Event, Filter, Host, Limits, Message, Route, Row, RowChange, SavedRights, Storage,
-    StorageError, StoreKind,
+    Broker, BrokerParts, Credential, Event, Filter, Host, Limits, Message, Route, Row, RowChange, SavedPermissions,
+    Storage, StorageError, StoreKind,
 };
 use tickwire_pubsub::{
     NodeId, Topic,
@@ -131,11 +131,11 @@ impl Host for SimHost {
         true
     }
 
-    fn save_rights(&self, _: &Credential) -> SavedRights {
-        SavedRights::default()
+    fn save_permissions(&self, _: &Credential) -> SavedPermissions {
+        SavedPermissions::default()
     }
 
-    fn restore_rights(&self, owner: &str, _: SavedRights) -> Credential {
+    fn restore_permissions(&self, owner: &str, _: SavedPermissions) -> Credential {
         Arc::new(owner.to_owned())
     }
 

@@ -99,8 +99,8 @@ pub(super) fn retained_at_sites(seed: u64) -> u64 {
         for (node, payload, age_s) in [(0, "first", 30), (1, "third", 10), (0, "second", 20)] {
             let broker = &world.node(node).broker;
             let message =
-                broker.admit_sent_at(retained("kept/level", payload), world.run.unix_us() - age_s * 1_000_000);
-            broker.publish_of_site(message, None, false).result().await.unwrap();
+                broker.admit_from_edge(retained("kept/level", payload), world.run.unix_us() - age_s * 1_000_000);
+            broker.publish_from_edge(message, None, false).result().await.unwrap();
         }
         world.until("the reader has all", || reader.state().received.len() == 3).await;
         for node in 0..NODES {

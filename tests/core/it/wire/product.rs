@@ -28,7 +28,8 @@ impl Product {
             r#"channel=[{pattern="room:*",kind="room",broadcast=["shout"],echo=["echo"]},{pattern="ticker:*",kind="ticker"}]"#,
         ];
         let sets = own.iter().chain(sets).map(|set| (*set).to_owned()).collect();
-        let config = Config::load(Sources { sets, ..Sources::default() }).unwrap_or_else(|errors| panic!("{errors}"));
+        let config = Config::load(Sources { sets, ..Sources::default() }, tickwire_server::EXTENSIONS)
+            .unwrap_or_else(|errors| panic!("{errors}"));
         // Another test in this process may have installed it already.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();

@@ -5,7 +5,7 @@ use super::*;
 #[test]
 fn tokens_signed_with_and_without_the_newline_are_valid() {
     let with_newline = format!("{SECRET}\n");
-    let secret = Secret::new(SECRET).with_released_text(with_newline.clone());
+    let secret = Secret::new(SECRET).with_alternative_text(with_newline.clone());
     let mut config = defaults();
     config.jwt.hs256_secret = Some(secret.clone());
     config.keys = vec![ApiKeyConfig { name: "engine".to_owned(), secret, scopes: Vec::new(), expires: None }];

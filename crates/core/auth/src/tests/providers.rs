@@ -256,7 +256,7 @@ fn key_without_scopes_reads_only_its_list_and_ends_when_that_shrinks() {
 
     let reader = device(listing("ticker:A*"));
     assert_eq!(["ticker:AB", "ticker:B"].map(|topic| reader.may_join(topic, Access::Token).is_ok()), [true, false]);
-    assert!(listing("ticker:AB").is_key_withdrawn(&reader) && !listing("ticker:*").is_key_withdrawn(&reader));
+    assert!(listing("ticker:AB").is_key_revoked(&reader) && !listing("ticker:*").is_key_revoked(&reader));
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! How a shard hands symbols to another node, and takes them from one. The ADR *claims* has the rules.
+//! How a shard hands symbols to another node, and takes them from one. docs/design/ownership.md has the rules.
 
 use std::{cmp::Ordering, collections::BTreeMap};
 

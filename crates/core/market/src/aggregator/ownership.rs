@@ -1,4 +1,4 @@
-//! How a shard gains and loses symbols: replicas, takeovers and lost claims. The ADR *claims* has the rules.
+//! How a shard gains and loses symbols: replicas, takeovers and lost claims. docs/design/ownership.md has the rules.
 
 use std::{
     cmp::{Ordering, max_by_key},

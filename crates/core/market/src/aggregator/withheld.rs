@@ -1,4 +1,4 @@
-//! Epochs that clients do not see yet, because other nodes may have shown a newer value. The ADR *claims* has the rules.
+//! Epochs that clients do not see yet, because other nodes may have shown a newer value. docs/design/ownership.md has the rules.
 
 use tickwire_faults::mutated;
 use tickwire_pubsub::Epoch;

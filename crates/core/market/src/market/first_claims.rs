@@ -1,4 +1,4 @@
-//! Keeps a node that has just become ready from opening a symbol that a peer opens at the same time. The ADR *claims* has the rule.
+//! Keeps a node that has just become ready from opening a symbol that a peer opens at the same time. docs/design/ownership.md has the rule.
 
 use std::{
     collections::BTreeSet,

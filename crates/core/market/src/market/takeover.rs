@@ -1,4 +1,4 @@
-//! Collects the values that nodes have shown before a new epoch, so that no client sees an older one. The ADR *claims* has the rules.
+//! Collects the values that nodes have shown before a new epoch, so that no client sees an older one. docs/design/ownership.md has the rules.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,4 +1,4 @@
-//! Decides when a symbol moves to the node where its quotes arrive, and when it goes back. Pure. The ADR *symbols-follow-quotes* has the rules.
+//! Decides when a symbol moves to the node where its quotes arrive, and when it goes back. Pure. docs/design/ownership.md#symbols-follow-their-quotes has the rules.
 
 use std::{
     num::NonZeroU64,

@@ -1,4 +1,4 @@
-//! Ownership of symbols and how it changes. Pure. The ADR *claims* has the rules.
+//! Ownership of symbols and how it changes. Pure. docs/design/ownership.md has the rules.
 //!
 //! A [`Claim`] says which node owns a symbol. A [`SymbolReplica`] is the newest value of a symbol on a node that may have to take it over.
 //! A [`HandoverState`] is the full state of a symbol on its way to the next owner. The [`Directory`] has the claims and replicas of symbols

@@ -1,4 +1,4 @@
-//! Remembered trades and their readers. Pure. The ADR *trades* has the rules.
+//! Remembered trades and their readers. Pure. docs/design/market-data.md#trades has the rules.
 //!
 //! The owner of a symbol keeps its newest trades in a [`Ledger`], which recognises repetitions and applies corrections. A [`TradeRun`] is a part of
 //! a ledger on its way to another node or to a store, and a [`TradePage`] is the answer to a reader. A node with readers of a symbol has a

@@ -45,7 +45,7 @@ impl Subscription {
     ) -> Result<(Self, Payload), Error> {
         code.joined().await?;
         refuse_wildcards(name)?;
-        let permit = code.core.catalog.permit_program(&code.core.settings.load(), name).map_err(refused)?;
+        let permit = code.core.catalog.permit_custom_code(&code.core.settings.load(), name).map_err(refused)?;
         let params = permit.topic_type().read_params(params.bytes());
         let params = params.map_err(|message| Error::reported("invalid_params", message))?;
         Self::open(Arc::clone(code), permit, params, origin).await.map_err(refused)

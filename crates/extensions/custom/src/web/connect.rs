@@ -56,7 +56,7 @@ impl CustomCode {
         let address = credentials.address.ip();
         let generation = settings.fixed.revocations.generation();
         let Some(principal) = self.run_hook(credentials, Arc::clone(&settings.auth)).await? else { return Ok(None) };
-        let principal = settings.apply_rights(principal, Some(address)).await?.with_generation(generation);
+        let principal = settings.apply_permissions(principal, Some(address)).await?.with_generation(generation);
         if settings.fixed.revocations.is_disconnected(&principal) {
             // The hook may have read the session that has just ended. The client tries again.
             return Err(HookRefusal::Busy.into());

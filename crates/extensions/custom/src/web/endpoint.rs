@@ -117,7 +117,7 @@ impl LazyCaller {
         match principal.identity() {
             Identity::Anonymous => Err(unauthorized()),
             // The key of an edge location may only read its topics.
-            Identity::ApiKey(name) if settings.config.site_keys.contains_key(&**name) => Err(unauthorized()),
+            Identity::ApiKey(name) if settings.config.edge_keys.contains_key(&**name) => Err(unauthorized()),
             _ => Ok(Caller(Arc::new(principal))),
         }
     }
@@ -130,7 +130,7 @@ impl LazyCaller {
             .code
             .core
             .settings
-            .watch_rights(principal)
+            .watch_revocation(principal)
             .map(|watch| poll_fn(move |context| watch.poll_end(context)));
         tokio::select! {
             Some(()) = OptionFuture::from(expired) => {}

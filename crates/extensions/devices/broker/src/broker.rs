@@ -19,7 +19,7 @@ use parking_lot::{Mutex, RwLock};
 use tickwire_pubsub::requests::PeerClient;
 
 use crate::{
-    CoreQueue, DropReason, Event, FilterTree, Host, Retained, SessionId, SiteDevices, StoreKind,
+    CoreQueue, DropReason, EdgeDevices, Event, FilterTree, Host, Retained, SessionId, StoreKind,
     clients::{ClientSession, SlowSessions, Subscriber, Timers},
     cluster::Cluster,
     routing::Devices,
@@ -125,7 +125,7 @@ pub struct Broker {
     pub(crate) devices: Devices,
     /// Set at an edge node.
     pub(crate) core_queue: OnceLock<Arc<dyn CoreQueue>>,
-    pub(crate) edge_devices: OnceLock<Weak<dyn SiteDevices>>,
+    pub(crate) edge_devices: OnceLock<Weak<dyn EdgeDevices>>,
     pub(crate) timers: Timers,
     pub(crate) slow_sessions: SlowSessions,
     /// Wakes the background task when sessions need messages from other nodes or from the store.

@@ -25,7 +25,7 @@ pub trait CoreQueue: Send + Sync + Debug {
 }
 
 /// The devices that are connected to edge nodes.
-pub trait SiteDevices: Send + Sync + Debug {
+pub trait EdgeDevices: Send + Sync + Debug {
     /// Like [`Broker::send_command`].
     fn command(
         self: Arc<Self>,
@@ -46,11 +46,11 @@ impl Broker {
     }
 
     /// Lets commands reach the devices at edge locations. Only the first call has an effect.
-    pub fn set_site_devices(&self, edge_devices: Weak<dyn SiteDevices>) {
+    pub fn set_edge_devices(&self, edge_devices: Weak<dyn EdgeDevices>) {
         let _ = self.edge_devices.set(edge_devices);
     }
 
-    pub(crate) fn edge_devices(&self) -> Option<Arc<dyn SiteDevices>> {
+    pub(crate) fn edge_devices(&self) -> Option<Arc<dyn EdgeDevices>> {
         self.edge_devices.get()?.upgrade()
     }
 
@@ -83,14 +83,14 @@ impl Broker {
         }
     }
 
-    /// Publishes an [admitted](Self::admit_sent_at) message that expires after this time.
-    pub fn publish_of_site(
+    /// Publishes an [admitted](Self::admit_from_edge) message that expires after this time.
+    pub fn publish_from_edge(
         self: &Arc<Self>,
         mut message: Message,
         expires_in: Option<Duration>,
         is_repeat: bool,
     ) -> Published {
-        message.is_from_site = true;
+        message.is_from_edge = true;
         let expires_at = expires_in.map(|left| self.now().saturating_add(crate::broker::millis(left)));
         self.publish_of_client(
             message.expiring(expires_at),
@@ -101,8 +101,8 @@ impl Broker {
     /// Gives a message from an edge location its id, from the time at which its device sent it. It loses its retain
     /// flag if the topic's retained message has changed since then.
     #[must_use]
-    pub fn admit_sent_at(&self, mut message: Message, sent_us: i64) -> Message {
-        if mutated(BrokerMutation::SiteMessageIsNew) {
+    pub fn admit_from_edge(&self, mut message: Message, sent_us: i64) -> Message {
+        if mutated(BrokerMutation::EdgeMessageIsNew) {
             let now_us = self.publication_time(&message);
             return message.published_at(now_us);
         }

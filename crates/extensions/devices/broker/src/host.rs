@@ -12,7 +12,7 @@ pub type Credential = Arc<dyn Any + Send + Sync>;
 
 /// The permissions that another node must know to deliver messages to a client that is offline.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct SavedRights {
+pub struct SavedPermissions {
     /// Whether it may read the topics of all devices.
     pub may_use_devices: bool,
     /// The topics that it may read, as patterns.
@@ -119,10 +119,10 @@ pub trait Host: Send + Sync + Debug {
     fn may_read(&self, credential: &Credential, topic: &str) -> bool;
 
     /// The permissions of a client, for another node or the store.
-    fn save_rights(&self, credential: &Credential) -> SavedRights;
+    fn save_permissions(&self, credential: &Credential) -> SavedPermissions;
 
     /// The credential of a client that is offline. `owner` is that of its [`SessionId`](crate::SessionId).
-    fn restore_rights(&self, owner: &str, permissions: SavedRights) -> Credential;
+    fn restore_permissions(&self, owner: &str, permissions: SavedPermissions) -> Credential;
 
     /// How many messages on a topic are kept for a user who is not connected.
     fn offline_messages(&self, topic: &str) -> usize;

@@ -30,10 +30,10 @@ pub use clients::{
     Added, Address, CloseCause, ConnectRefusal, Connecting, Connection, Destination, Flushed, Gateway, Outlet,
     Receiving, RetainHandling, SessionId, Signal, SubscribeRefusal, Subscribed,
 };
-pub use edge::{CoreQueue, SiteDevices};
+pub use edge::{CoreQueue, EdgeDevices};
 pub use filter::{Filter, FilterError, LEVELS_MAX, has_too_many_levels, is_valid_topic};
 pub use frame::Version;
-pub use host::{Credential, DeviceEvent, DropReason, Event, Host, Route, SavedRights};
+pub use host::{Credential, DeviceEvent, DropReason, Event, Host, Route, SavedPermissions};
 pub use message::{Message, MessageId, Qos, Will, fingerprint};
 pub use mutation::{BrokerMutation, GatewayMutation};
 pub use routing::{CommandOutcome, Published, Refusal, UserDelivery, is_device_name, time_left};

@@ -69,7 +69,7 @@ pub struct Message {
     pub published_us: i64,
     /// The frames for subscribers with QoS 0, for each version. They are the same for most subscribers.
     frames: [OnceLock<Bytes>; 2],
-    pub(crate) is_from_site: bool,
+    pub(crate) is_from_edge: bool,
 }
 
 impl Message {
@@ -77,7 +77,7 @@ impl Message {
     #[must_use]
     pub fn new(topic: Arc<str>, payload: Bytes, properties: Bytes, qos: Qos, retain: bool) -> Self {
         let frames = [OnceLock::new(), OnceLock::new()];
-        Self { topic, payload, properties, qos, retain, expires_at: None, published_us: 0, frames, is_from_site: false }
+        Self { topic, payload, properties, qos, retain, expires_at: None, published_us: 0, frames, is_from_edge: false }
     }
 
     /// The same message, without its expiry time.
@@ -90,8 +90,8 @@ impl Message {
 
     /// Whether this node has got it from the queue of an edge location.
     #[must_use]
-    pub fn is_from_site(&self) -> bool {
-        self.is_from_site
+    pub fn is_from_edge(&self) -> bool {
+        self.is_from_edge
     }
 
     /// Sets when it was published.

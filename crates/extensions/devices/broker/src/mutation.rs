@@ -85,7 +85,7 @@ tickwire_faults::mutations! {
     /// A retained message that expires leaves no removal, so the one before it can return.
     ExpiryForgotten,
     /// A message that has waited at an edge location gets the time of its arrival.
-    SiteMessageIsNew,
+    EdgeMessageIsNew,
 }
 
 tickwire_faults::mutations! {

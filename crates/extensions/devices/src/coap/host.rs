@@ -17,7 +17,7 @@ use ring::rand::{SecureRandom as _, SystemRandom};
 use tickwire_access::{
     admission::LimitExceeded,
     gate::Denied,
-    revocations::{RightsEnd, RightsWatch},
+    revocations::{Revocation, RevocationWatch},
     sessions::{SessionOrigin, UserSession},
     settings::RoomRule,
 };
@@ -63,11 +63,11 @@ fn denied(reason: Reason, topic: &str) -> Refusal {
     }
 }
 
-fn revoked(end: RightsEnd) -> Refusal {
+fn revoked(end: Revocation) -> Refusal {
     RefusalKind::Unauthorized.because(match end {
-        RightsEnd::Disconnected => "an operator has ended the login",
-        RightsEnd::KeyWithdrawn => "the API key was removed or has fewer permissions",
-        RightsEnd::TokenOutdated => "the rules for tokens have changed; log in again",
+        Revocation::Disconnected => "an operator has ended the login",
+        Revocation::KeyRevoked => "the API key was removed or has fewer permissions",
+        Revocation::TokenOutdated => "the rules for tokens have changed; log in again",
     })
 }
 
@@ -113,18 +113,20 @@ impl CoapHost {
     pub(super) fn ask_for_permissions(&self, credential: &Credential, peer: Peer) -> Option<Answer<Credential>> {
         let principal = Some(principal_of(credential)).filter(|principal| principal.awaits_limit())?.clone();
         let settings = self.devices.settings();
-        Some(Box::pin(async move { credential_of(settings.apply_rights(principal, Some(peer.address.ip())).await) }))
+        Some(Box::pin(
+            async move { credential_of(settings.apply_permissions(principal, Some(peer.address.ip())).await) },
+        ))
     }
 
     /// Reports when the script must be asked again for the permissions of a pre-shared key.
-    pub(super) fn watch_permissions(&self, credential: &Credential) -> Option<RightsWatch> {
-        self.devices.core.settings.watch_rights(principal_of(credential))
+    pub(super) fn watch_permissions(&self, credential: &Credential) -> Option<RevocationWatch> {
+        self.devices.core.settings.watch_revocation(principal_of(credential))
     }
 
     /// Asks the script again after an operator has disconnected the client. A revoked key gets no new permissions.
-    pub(super) fn renew_permissions(&self, permissions: &RightsWatch, peer: Peer) -> Option<Answer<Credential>> {
+    pub(super) fn renew_permissions(&self, permissions: &RevocationWatch, peer: Peer) -> Option<Answer<Credential>> {
         let before = permissions.end().map(|_| permissions.principal())?;
-        let is_valid = self.devices.settings().end_of(before) != Some(RightsEnd::KeyWithdrawn);
+        let is_valid = self.devices.settings().end_of(before) != Some(Revocation::KeyRevoked);
         let (_, key) = self.pre_shared_key(before.name().filter(|_| is_valid)?)?;
         Some(self.ask_for_permissions(&key, peer).unwrap_or_else(|| Box::pin(ready(Ok(key)))))
     }
@@ -134,8 +136,8 @@ impl CoapHost {
     fn client_of<'c>(&self, credential: &'c Credential) -> Result<&'c Principal, Refusal> {
         let principal = principal_of(credential);
         match self.devices.settings().end_of(principal) {
-            Some(end @ (RightsEnd::KeyWithdrawn | RightsEnd::TokenOutdated)) => Err(revoked(end)),
-            Some(RightsEnd::Disconnected) | None => Ok(principal),
+            Some(end @ (Revocation::KeyRevoked | Revocation::TokenOutdated)) => Err(revoked(end)),
+            Some(Revocation::Disconnected) | None => Ok(principal),
         }
     }
 
@@ -255,8 +257,9 @@ impl Host for CoapHost {
         let settings = self.devices.settings();
         let secret = secret.to_owned();
         Box::pin(async move {
-            let identified =
-                async { settings.apply_rights(settings.auth.identify_bearer(&secret).await?, Some(from.ip())).await };
+            let identified = async {
+                settings.apply_permissions(settings.auth.identify_bearer(&secret).await?, Some(from.ip())).await
+            };
             credential_of(identified.await)
         })
     }

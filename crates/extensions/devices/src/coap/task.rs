@@ -13,7 +13,7 @@ use std::{
 use bytes::Bytes;
 use futures_util::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use hashbrown::HashMap;
-use tickwire_access::revocations::RightsWatch;
+use tickwire_access::revocations::RevocationWatch;
 use tickwire_broker::Credential;
 use tickwire_coap::{
     Host as _, Output, Peer, Refusal, RefusalKind, Server, Transport,
@@ -60,7 +60,7 @@ struct SecurePort {
     /// far.
     unchecked: HashMap<Peer, Vec<Vec<u8>>>,
     /// The connections that have their permissions from the script.
-    limited: HashMap<Peer, RightsWatch>,
+    limited: HashMap<Peer, RevocationWatch>,
     checks: FuturesUnordered<BoxFuture<'static, (Peer, Result<Credential, Refusal>)>>,
 }
 

@@ -12,7 +12,7 @@ use tickwire_access::topic_names::DEVICE_EVENTS;
 use tickwire_auth as auth;
 use tickwire_auth::{Identity, Principal};
 use tickwire_broker::{
-    Credential, DeviceEvent, DropReason, Event, Filter, Host, Message, Route, SavedRights, SessionId, fingerprint,
+    Credential, DeviceEvent, DropReason, Event, Filter, Host, Message, Route, SavedPermissions, SessionId, fingerprint,
 };
 use tickwire_config::ChannelKind;
 use tickwire_market::{Moment, Symbol};
@@ -121,16 +121,20 @@ impl Host for NodeHost {
             .is_some_and(|name| topics.may_receive(principal_of(credential), &name).is_ok())
     }
 
-    fn save_rights(&self, credential: &Credential) -> SavedRights {
-        let auth::SavedRights { may_use_devices, allow } = principal_of(credential).save_rights();
-        SavedRights { may_use_devices, allow }
+    fn save_permissions(&self, credential: &Credential) -> SavedPermissions {
+        let auth::SavedPermissions { may_use_devices, allow } = principal_of(credential).save_permissions();
+        SavedPermissions { may_use_devices, allow }
     }
 
-    fn restore_rights(&self, owner: &str, SavedRights { may_use_devices, allow }: SavedRights) -> Credential {
+    fn restore_permissions(
+        &self,
+        owner: &str,
+        SavedPermissions { may_use_devices, allow }: SavedPermissions,
+    ) -> Credential {
         let principal = match identity_of(owner) {
             // The permissions of anonymous clients come from the current settings.
             Identity::Anonymous if owner.is_empty() => self.core.settings.load().auth.anonymous(),
-            identity => Principal::restore(identity, auth::SavedRights { may_use_devices, allow }),
+            identity => Principal::restore(identity, auth::SavedPermissions { may_use_devices, allow }),
         };
         Arc::new(principal)
     }

@@ -132,7 +132,7 @@ impl<'a> TopicRules<'a> {
 
     fn may_use(self, principal: &Principal, action: Action, name: &str) -> Result<TopicKind, Reason> {
         let (place, entry) = self.find(name)?;
-        let gate = self.0.entry_gate(entry, name);
+        let gate = self.0.channel_gate(entry, name);
         self.0.authorize_at(gate, Actor::Client(principal), action, name).map_err(|_| Reason::NotAuthorized)?;
         self.check_guard(principal, name).map(|()| place)
     }

@@ -5,7 +5,7 @@ use std::{collections::VecDeque, sync::Arc};
 use ::metrics::{Gauge, gauge};
 use bytes::Bytes;
 use tickwire_access::{
-    revocations::RightsEnd,
+    revocations::Revocation,
     sessions::{SessionOrigin, UserSession},
 };
 use tickwire_broker::{Address, CloseCause, Signal};
@@ -328,7 +328,7 @@ impl Protocol for MqttWorker {
             session.end(reason.as_str());
         }
         if socket.end == Some(Reason::AdministrativeAction)
-            && self.devices.settings().end_of(&client.principal) == Some(RightsEnd::KeyWithdrawn)
+            && self.devices.settings().end_of(&client.principal) == Some(Revocation::KeyRevoked)
         {
             client.connection.discard_will();
         }

@@ -8,7 +8,7 @@ use std::{
 
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, join_all};
-use tickwire_broker::{CommandOutcome, SiteDevices, is_device_name, time_left};
+use tickwire_broker::{CommandOutcome, EdgeDevices, is_device_name, time_left};
 use tickwire_config::edge::is_listed;
 use tickwire_market::Moment;
 use tickwire_pubsub::{NodeId, requests::Handlers};
@@ -33,7 +33,7 @@ impl EdgeLinks {
     fn links_of(&self, device: Option<&str>) -> Vec<Arc<Link>> {
         let settings = self.devices.settings();
         let may_have = |link: &Arc<Link>| {
-            let devices = settings.config.site_keys.get(&*link.location).map_or(&[][..], |key| &key.devices);
+            let devices = settings.config.edge_keys.get(&*link.location).map_or(&[][..], |key| &key.devices);
             let is_alive = link.active_since.get().is_some() && !link.is_silent();
             is_alive
                 && link.hello.has_devices
@@ -83,7 +83,7 @@ impl EdgeLinks {
                         is_device_name(device)
                             && settings
                                 .config
-                                .site_keys
+                                .edge_keys
                                 .get(&*link.location)
                                 .is_some_and(|key| is_listed(&key.devices, device))
                     };
@@ -110,7 +110,7 @@ impl EdgeLinks {
         command: EdgeDeviceRequest,
         deadline: Duration,
     ) -> CommandOutcome {
-        if !self.devices.settings().config.site_keys.values().any(|key| is_listed(&key.devices, &device)) {
+        if !self.devices.settings().config.edge_keys.values().any(|key| is_listed(&key.devices, &device)) {
             return CommandOutcome::Offline;
         }
         let found = self.ask_all(EdgeDeviceRequest::Find(device), NODE_GRACE).await;
@@ -155,7 +155,7 @@ fn expiring(mut command: EdgeDeviceRequest, link: &Link) -> EdgeDeviceRequest {
     command
 }
 
-impl SiteDevices for EdgeLinks {
+impl EdgeDevices for EdgeLinks {
     fn command(
         self: Arc<Self>,
         device: String,
@@ -176,7 +176,7 @@ impl SiteDevices for EdgeLinks {
 
     fn list(self: Arc<Self>) -> BoxFuture<'static, Vec<String>> {
         Box::pin(async move {
-            if self.devices.settings().config.site_keys.values().all(|key| key.devices.is_empty()) {
+            if self.devices.settings().config.edge_keys.values().all(|key| key.devices.is_empty()) {
                 return Vec::new();
             }
             let answers = self.ask_all(EdgeDeviceRequest::List, LINK_GRACE + NODE_GRACE).await;

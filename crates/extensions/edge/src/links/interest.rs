@@ -10,7 +10,7 @@ use futures_util::{StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use hashbrown::HashMap;
 use tickwire_access::{
     permissions::Action,
-    topic_names::{OWN_STATE_PREFIX, SCRIPTS_STATE},
+    topic_names::{CUSTOM_STATE_PREFIX, SCRIPTS_STATE},
 };
 use tickwire_edge_rules::{Follow, FromCore};
 use tickwire_market::{JoinRefusal, JoinRequest, Symbol, TRADES_PREFIX, TradeJoin, symbol_of_internal_topic};
@@ -122,7 +122,7 @@ impl Interest {
             _ if topic.as_str() == SCRIPTS_STATE => return Ok(Source::State),
             Some(_) if self.links.scripts.is_used_at_edge(topic) => Action::ReadForCode,
             Some(_) => Action::Read,
-            None if topic.starts_with(OWN_STATE_PREFIX) => Action::ReadForCode,
+            None if topic.starts_with(CUSTOM_STATE_PREFIX) => Action::ReadForCode,
             None => return Err("unmatched_topic"),
         };
         settings

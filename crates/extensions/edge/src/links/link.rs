@@ -194,7 +194,7 @@ impl EdgeLinks {
         if !health.is_started() || health.is_draining() {
             return Err(LinkEnd::Draining);
         }
-        if !self.node.formation.is_formed() {
+        if !self.node.formation.is_complete() {
             return Err(LinkEnd::Unavailable("the node waits for the other nodes of the core cluster"))
                 .inspect_err(|end| end.report(&location, address));
         }
@@ -259,7 +259,7 @@ impl EdgeLinks {
         }
         let denied = |error: AuthError| LinkEnd::Denied(error.into());
         match settings.auth.request(headers, unix_now()).map_err(denied)?.identity() {
-            Identity::ApiKey(name) if settings.config.site_keys.contains_key(&**name) => Ok(Arc::clone(name)),
+            Identity::ApiKey(name) if settings.config.edge_keys.contains_key(&**name) => Ok(Arc::clone(name)),
             Identity::Anonymous => Err(denied(AuthError::Unauthorized { needed: "the API key of an edge location" })),
             _ => Err(LinkEnd::NoEdgeKey),
         }
@@ -437,10 +437,10 @@ impl EdgeLinks {
         let location = Arc::clone(&link.location);
         let may_read: MayRead = Arc::new(move |topic| may_read_ticker(&settings.load(), &location, topic));
         let mut handlers = Handlers::default();
-        self.node.bars.quotes.serve_site(Arc::clone(&may_read), &mut handlers);
-        self.node.bars.serve_site(Arc::clone(&may_read), &mut handlers);
-        self.node.derived_source.serve_site(Arc::clone(&may_read), &mut handlers);
-        self.node.rows.serve_site(Arc::clone(&may_read), &mut handlers);
+        self.node.bars.quotes.serve_edge_node(Arc::clone(&may_read), &mut handlers);
+        self.node.bars.serve_edge_node(Arc::clone(&may_read), &mut handlers);
+        self.node.derived_source.serve_edge_node(Arc::clone(&may_read), &mut handlers);
+        self.node.rows.serve_edge_node(Arc::clone(&may_read), &mut handlers);
         self.node.disconnects.serve_log(&mut handlers);
         let CoreParts { settings, streams, lifecycle, .. } = &**self.node.core;
         Relay::serve(
@@ -515,7 +515,7 @@ impl EdgeLinks {
 
     async fn send_changes(&self, link: &Link, sent: &mut SentSoFar) {
         let settings = self.devices.settings();
-        let Some(key) = settings.config.site_keys.get(&*link.location) else { return };
+        let Some(key) = settings.config.edge_keys.get(&*link.location) else { return };
         let is_reloaded =
             sent.settings.replace(Arc::clone(&settings)).is_none_or(|before| !Arc::ptr_eq(&before, &settings));
         if is_reloaded {

@@ -11,7 +11,7 @@ use futures_util::future::join_all;
 use serde_json::json;
 use tickwire_access::{
     permissions::{Action, TopicOwner},
-    topic_names::SITES_STATE,
+    topic_names::EDGE_QUEUES_STATE,
 };
 use tickwire_broker::{Message, Published, Qos, Refusal, has_too_many_levels, is_valid_topic};
 use tickwire_config::{ChannelKind, KeyAccess, KeyConfig, StateConfig};
@@ -217,7 +217,7 @@ impl EdgeLinks {
     }
 
     async fn open_receipts(&self) -> Option<StateGuard> {
-        let state = self.states.enter(&Topic::new(SITES_STATE).ok()?)?;
+        let state = self.states.enter(&Topic::new(EDGE_QUEUES_STATE).ok()?)?;
         self.states.ready(state.topic()).wait().await;
         Some(state)
     }
@@ -276,8 +276,9 @@ impl EdgeLinks {
         };
         let broker = &self.devices.broker;
         let began = Instant::now();
-        let publish =
-            |(message, expires_in): &Checked, is_repeat| broker.publish_of_site(message.copy(), *expires_in, is_repeat);
+        let publish = |(message, expires_in): &Checked, is_repeat| {
+            broker.publish_from_edge(message.copy(), *expires_in, is_repeat)
+        };
         let is_temporary = |refusal| matches!(refusal, Refusal::NodeFull | Refusal::Unreachable | Refusal::Leaving);
         let may_wait = || began.elapsed() < PATIENCE && !link.ended.is_cancelled();
         let mut sent = Vec::new();
@@ -297,7 +298,7 @@ impl EdgeLinks {
                 }
                 Ok((message, expires_in)) => {
                     let is_to_retain = message.retain;
-                    let message = broker.admit_sent_at(message, sent_us);
+                    let message = broker.admit_from_edge(message, sent_us);
                     if is_to_retain && !message.retain {
                         let cause =
                             format_args!("{:?} has changed since {} took it", truncated(&queued.topic), link.location);
@@ -362,7 +363,7 @@ impl EdgeLinks {
         }
         let entry =
             settings.mqtt_channel_of(&name).filter(|entry| matches!(entry.rule.kind, ChannelKind::Topic { .. }));
-        let gate = settings.entry_gate(entry.ok_or("unmatched_topic")?, &name);
+        let gate = settings.channel_gate(entry.ok_or("unmatched_topic")?, &name);
         gate.authorize(settings.edge_node(&link.location), Action::Send, &name).map_err(|error| error.code())?;
         if topic.len() + queued.payload.len() + queued.properties.len() > self.devices.limits.packet_bytes {
             return Err("message_too_big");

@@ -66,7 +66,7 @@ impl EdgeLinks {
             last_link,
             symbols: Mutex::default(),
         });
-        links.devices.broker.set_site_devices(Arc::downgrade(&links) as _);
+        links.devices.broker.set_edge_devices(Arc::downgrade(&links) as _);
         links
     }
 

@@ -48,7 +48,7 @@ impl EdgeLinks {
     pub(crate) fn write_prometheus(&self, out: &mut String) {
         let settings = self.devices.settings();
         let mut locations: BTreeMap<&str, [u64; 3]> =
-            settings.config.site_keys.keys().map(|location| (&**location, [0; 3])).collect();
+            settings.config.edge_keys.keys().map(|location| (&**location, [0; 3])).collect();
         for link in self.all().iter().filter(|link| link.state() == "active") {
             let Some([links, waiting, queued]) = locations.get_mut(&*link.location) else { continue };
             *links += 1;

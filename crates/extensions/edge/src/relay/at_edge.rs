@@ -115,7 +115,7 @@ impl RelayedTopicType {
 impl EdgeNode {
     /// Makes a topic type read its topics from the core cluster, unless the edge node keeps copies of them.
     pub fn relay(self: &Arc<Self>, topic_type: Arc<dyn TopicType>) -> Arc<dyn TopicType> {
-        if topic_type.has_copies_at_sites() {
+        if topic_type.opens_at_edge_nodes() {
             return topic_type;
         }
         Arc::new(RelayedTopicType { topic_type, edge: Arc::clone(self) })

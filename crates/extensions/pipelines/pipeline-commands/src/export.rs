@@ -45,7 +45,7 @@ mod parquet {
     use tickwire_commands::output;
     use tickwire_sinks::{
         export::{Export, Exported},
-        log::{Gap, LogFolder},
+        log::{Gap, LogDirectory},
     };
 
     use super::{Args, Failure, Outcome};
@@ -76,12 +76,12 @@ mod parquet {
             return Err(Failure::usage(format!("{} is a file; name the directory of the tick log", log.display())));
         }
         let has_logs =
-            |mut entries: std::fs::ReadDir| entries.any(|it| it.is_ok_and(|it| LogFolder::is_at(&it.path())));
-        if !LogFolder::is_at(log) && log.read_dir().is_ok_and(has_logs) {
+            |mut entries: std::fs::ReadDir| entries.any(|it| it.is_ok_and(|it| LogDirectory::is_at(&it.path())));
+        if !LogDirectory::is_at(log) && log.read_dir().is_ok_and(has_logs) {
             let log = log.display();
             return Err(Failure::usage(format!("{log} is not a tick log, but contains tick logs; try {log}/*")));
         }
-        Export::open(LogFolder::open(log).map_err(Failure::usage)?, target).map_err(Failure::failed)
+        Export::open(LogDirectory::open(log).map_err(Failure::usage)?, target).map_err(Failure::failed)
     }
 
     fn report(args: &Args, exported: &[Exported]) -> Outcome {

@@ -21,7 +21,7 @@ use self::{file::Table, part::Part};
 use crate::{
     atomic_file::write_atomically,
     log::{
-        Gap, LogError, LogFolder, LogRead, Position,
+        Gap, LogDirectory, LogError, LogRead, Position,
         runs::{RUNS_FILE, Runs},
     },
 };
@@ -62,7 +62,7 @@ pub struct Exported {
 /// The export of the ticks of a log that a directory does not have yet.
 #[derive(Debug)]
 pub struct Export {
-    log: LogFolder,
+    log: LogDirectory,
     target: PathBuf,
     position_file: PathBuf,
     start: Position,
@@ -77,7 +77,7 @@ impl Export {
     ///
     /// # Errors
     /// If the target directory cannot be written, or another export uses it for this log.
-    pub fn open(log: LogFolder, target: &Path) -> Result<Self, ExportError> {
+    pub fn open(log: LogDirectory, target: &Path) -> Result<Self, ExportError> {
         let positions = target.join(POSITIONS_DIRECTORY);
         fs::create_dir_all(&positions).map_err(LogError::at(target))?;
         let position_file = positions.join(log.id().to_string());

@@ -36,7 +36,7 @@ use tokio::sync::watch;
 
 pub use self::{
     config::{TickLogConfig, WhenFull},
-    directory::LogFolder,
+    directory::LogDirectory,
     reader::{Gap, LogRead, LogReader},
 };
 use self::{queue::TickQueue, runs::Runs, unsent::Unsent, writer::Writer};

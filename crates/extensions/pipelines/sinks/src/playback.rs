@@ -16,7 +16,7 @@ use tickwire_market::{
     LastTrade, Quote, QuoteFields, Rejection, Symbol, Tick, TickKind, TradeAction, TradeTerms, TradeTick,
 };
 
-use crate::log::{GapCause, LogFolder, LogRead, LogReader, Position};
+use crate::log::{GapCause, LogDirectory, LogRead, LogReader, Position};
 
 /// Longer pauses are shortened to this, because the node may have been down for days.
 const PAUSE_MAX: Duration = Duration::from_secs(60);
@@ -29,7 +29,7 @@ const PASS_PAUSE: Duration = Duration::from_secs(1);
 ///
 /// `renamed` has the symbols that are published under another name.
 #[must_use]
-pub fn replay_logs(logs: Vec<LogFolder>, config: &ReplayConfig, renamed: Vec<(String, Symbol)>) -> Replay {
+pub fn replay_logs(logs: Vec<LogDirectory>, config: &ReplayConfig, renamed: Vec<(String, Symbol)>) -> Replay {
     let total = logs.iter().map(|log| log.positions().end - log.positions().start).sum();
     let source = Playback::new(logs, config.clone(), renamed);
     let done = Arc::clone(&source.done);
@@ -51,7 +51,7 @@ struct Playback {
 }
 
 impl Playback {
-    fn new(logs: Vec<LogFolder>, config: ReplayConfig, renamed: Vec<(String, Symbol)>) -> Self {
+    fn new(logs: Vec<LogDirectory>, config: ReplayConfig, renamed: Vec<(String, Symbol)>) -> Self {
         Self {
             tracks: logs.into_iter().map(LogTrack::new).collect(),
             config,
@@ -147,14 +147,14 @@ impl TickSource for Playback {
 }
 
 struct LogTrack {
-    log: LogFolder,
+    log: LogDirectory,
     /// `None` after the end or an error.
     reader: Option<LogReader>,
     ticks: std::vec::IntoIter<Tick>,
 }
 
 impl LogTrack {
-    fn new(log: LogFolder) -> Self {
+    fn new(log: LogDirectory) -> Self {
         Self { reader: Some(log.reader(log.positions().start)), log, ticks: Vec::new().into_iter() }
     }
 
@@ -225,9 +225,9 @@ mod tests {
     use super::*;
     use crate::log::{TickLog, TickLogConfig, fixtures::quote_tick};
 
-    fn log_with(directory: &std::path::Path, ticks: Vec<Tick>) -> LogFolder {
+    fn log_with(directory: &std::path::Path, ticks: Vec<Tick>) -> LogDirectory {
         TickLog::open(TickLogConfig::new(directory), Arc::default()).unwrap().record(ticks);
-        LogFolder::open(directory).unwrap()
+        LogDirectory::open(directory).unwrap()
     }
 
     #[test]

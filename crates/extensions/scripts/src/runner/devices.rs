@@ -38,13 +38,13 @@ struct Backlog {
 struct DeviceMessage {
     topic: Arc<str>,
     payload: Payload,
-    is_from_site: bool,
+    is_from_edge: bool,
 }
 
 impl DeviceMessage {
     fn of(message: &Message) -> Self {
         let payload = Payload::Binary(message.payload.clone());
-        Self { topic: Arc::clone(&message.topic), payload, is_from_site: message.is_from_site() }
+        Self { topic: Arc::clone(&message.topic), payload, is_from_edge: message.is_from_edge() }
     }
 }
 
@@ -105,7 +105,7 @@ impl Runner {
         for script in self.by_name.load().values() {
             let version = script.version_for(device);
             let manifest = version.as_ref().map(|version| version.manifest());
-            if manifest.is_some_and(|it| it.follows_device(device) && !(it.is_for_edge && message.is_from_site)) {
+            if manifest.is_some_and(|it| it.follows_device(device) && !(it.is_for_edge && message.is_from_edge)) {
                 let payload = message.payload.clone();
                 self.call(script, Call::Device { device: device.into(), path: path.into(), payload }, Caller::Nobody);
             }

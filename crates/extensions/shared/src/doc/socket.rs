@@ -17,7 +17,7 @@ use futures_util::{
 use tickwire_access::{
     gate,
     permissions::{Action, Actor},
-    revocations::{RightsEnd, RightsWatch},
+    revocations::{Revocation, RevocationWatch},
     sessions::{SESSION_LIMIT, SESSION_LIMIT_CLOSE, SessionOrigin, UserSession, UserSessions},
     settings::SettingsHandle,
 };
@@ -98,7 +98,7 @@ enum RareEvent {
     /// It is time to ask for the edits that this document lacks.
     Question(String),
     /// The client's credential was revoked. `None` if it is no longer watched.
-    Revoked(Option<RightsEnd>),
+    Revoked(Option<Revocation>),
     /// The settings have been replaced.
     Reloaded(watch::Receiver<()>),
     /// The user has too many sessions.
@@ -181,7 +181,7 @@ impl DocSockets {
     ) -> Option<SocketEnd> {
         let queue = self.readers.queue(MESSAGES_MAX, None);
         let rare = FuturesUnordered::new();
-        let permissions = gate::owner(&client).and_then(|owner| self.settings.watch_rights(&owner.principal()));
+        let permissions = gate::owner(&client).and_then(|owner| self.settings.watch_revocation(&owner.principal()));
         rare.push(next_reload(self.settings.reloads()));
         rare.push(cancelled.cancelled_owned().map(|()| RareEvent::Shutdown).boxed());
         let (sessions, changes) = (HashMap::new(), FuturesOrdered::new());
@@ -264,7 +264,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> DocSocket<'_, S> {
                 let question = self.sessions.get(&name).map(|open| open.session.question());
                 self.send_about(&name, question.into_iter().collect()).await
             }
-            RareEvent::Revoked(Some(RightsEnd::TokenOutdated)) => Err(SocketEnd::new(1012, "token_expired")),
+            RareEvent::Revoked(Some(Revocation::TokenOutdated)) => Err(SocketEnd::new(1012, "token_expired")),
             RareEvent::Revoked(end) => end.map_or(Ok(()), |_| Err(SocketEnd::new(1001, "disconnected"))),
             RareEvent::Reloaded(reloads) => {
                 self.rare.push(next_reload(reloads));
@@ -292,7 +292,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> DocSocket<'_, S> {
     }
 
     /// Closes the socket if this credential is revoked, until the returned guard is dropped.
-    fn watch(&self, permissions: RightsWatch) -> DropGuard {
+    fn watch(&self, permissions: RevocationWatch) -> DropGuard {
         let dropped = CancellationToken::new();
         let ended = dropped.clone().run_until_cancelled_owned(poll_fn(move |context| permissions.poll_end(context)));
         self.rare.push(ended.map(RareEvent::Revoked).boxed());
@@ -375,7 +375,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> DocSocket<'_, S> {
             Err(_) => Scope::ReadOnly,
         };
         let expires_at = gate::expiry(&principal);
-        let permissions = self.parts.settings.watch_rights(&principal).map(|permissions| self.watch(permissions));
+        let permissions = self.parts.settings.watch_revocation(&principal).map(|permissions| self.watch(permissions));
         let user = principal.user().map(|user| user.to_string());
         if let Some(open) =
             self.sessions.get_mut(name).filter(|open| open.session.writer.user.as_deref() == user.as_deref())

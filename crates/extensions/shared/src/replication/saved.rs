@@ -11,7 +11,7 @@ use std::{
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use tickwire_node::extension::AwaitsFolders;
+use tickwire_node::extension::AwaitsDirectories;
 use tickwire_pubsub::{NodeId, Topic};
 use tickwire_state::{Confirmation, Update};
 use tickwire_store::StoreError;
@@ -49,7 +49,7 @@ pub(super) struct Saved<C: Content> {
     /// `None` until the node has reached the shared store.
     pub(super) read: Mutex<Option<ReadSaved<C>>>,
     /// Only set in a cluster whose nodes have data directories.
-    pub(super) awaits_data_directories: OnceLock<AwaitsFolders>,
+    pub(super) awaits_data_directories: OnceLock<AwaitsDirectories>,
     /// Topics that have changed since the last save.
     unsaved: Mutex<Vec<Arc<SharedTopic<C>>>>,
     /// Topics that this node has forgotten, because other nodes have them.
@@ -94,7 +94,7 @@ impl<C: Content> SharedTopics<C> {
     }
 
     /// Makes a new leader wait for the data directories of absent nodes before it accepts changes.
-    pub(crate) fn await_data_directories(&self, awaits: AwaitsFolders) {
+    pub(crate) fn await_data_directories(&self, awaits: AwaitsDirectories) {
         self.saved.awaits_data_directories.get_or_init(|| awaits);
     }
 

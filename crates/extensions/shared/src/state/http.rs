@@ -23,7 +23,7 @@ use tickwire_node::{
         http::{
             Client, PathText, Writer, body,
             once::{Once, idempotency_key, once, replayed},
-            quotes::json_answer,
+            quotes::json_response,
         },
         problem::HttpProblem,
     },
@@ -59,7 +59,7 @@ async fn read(
     settings.authorize(Actor::Client(&client.principal), Action::Read, &topic)?;
     settings.pass_guard(&client.principal, client.address, &topic).await?;
     let guard = open(&states, &topic).await?;
-    Ok(json_answer(StateSnapshot::read(&guard, None).reply))
+    Ok(json_response(StateSnapshot::read(&guard, None).reply))
 }
 
 /// Applies a change, once for each `Idempotency-Key`.
@@ -90,10 +90,10 @@ async fn change(
         applied.map_err(|error| not_changed(ChangeProblem::from(error)))
     };
     Ok(match once(&state, &headers, &writer.principal, fingerprint, UNFINISHED_MAX, apply).await? {
-        Once::First(position) => json_answer(position_of(position)),
+        Once::First(position) => json_response(position_of(position)),
         Once::Repeated => {
             let id = read_change(&json, &rule, None).ok().and_then(|(_, id)| id).or(repeated);
-            replayed(json_answer(position_of(first_position(&guard, id))))
+            replayed(json_response(position_of(first_position(&guard, id))))
         }
     })
 }

@@ -4,8 +4,8 @@ use std::{sync::Arc, time::Duration};
 
 use tickwire_auth::Roles;
 use tickwire_config::{
-    Access, AnonymousRights, ChannelKind, ChannelRule, Config, DEFAULT_STATE, StateConfig, default_access,
-    edge::{SiteKey, is_listed, rooms_in},
+    Access, AnonymousPermissions, ChannelKind, ChannelRule, Config, DEFAULT_STATE, StateConfig, default_access,
+    edge::{EdgeKey, is_listed, rooms_in},
 };
 use tickwire_market::Delays;
 use tickwire_pubsub::Pattern;
@@ -19,9 +19,9 @@ pub struct CoreRules {
     pub channels: Vec<CoreChannel>,
     /// `books.join`. `None` until the core cluster has sent its rules.
     pub books_join: Option<Access>,
-    pub anonymous: AnonymousRights,
+    pub anonymous: AnonymousPermissions,
     /// `auth.logic`
-    pub rights_script: Option<Arc<str>>,
+    pub permissions_script: Option<Arc<str>>,
     /// `auth.jwt.entitlements_claim`
     pub entitlements_claim: Option<String>,
     /// `[[auth.role]]`
@@ -85,7 +85,7 @@ const CORE_ROOM: ChannelKind =
 
 impl ActiveSettings {
     /// Whether this is an edge node whose key may not read a topic.
-    pub fn is_closed_to_site(&self, topic: &str) -> bool {
+    pub fn is_closed_to_edge_node(&self, topic: &str) -> bool {
         self.core_rules.as_ref().is_some_and(|core| !is_listed(&core.allow, topic))
     }
 
@@ -98,8 +98,8 @@ impl ActiveSettings {
     }
 
     /// The rules that this node of the core cluster gives an edge node.
-    pub fn rules_for(&self, key: &SiteKey) -> CoreRules {
-        let own = self.own_channels.iter().chain(&self.config.own_channels);
+    pub fn rules_for(&self, key: &EdgeKey) -> CoreRules {
+        let own = self.custom_channels.iter().chain(&self.config.custom_channels);
         let own = own.map(|rule| CoreChannel { kind: CoreKind::Own, ..CoreChannel::new(rule, None) });
         let configured = self.channels.iter().map(|it| CoreChannel::new(&it.rule, it.guard.clone()));
 
@@ -107,7 +107,7 @@ impl ActiveSettings {
             channels: own.chain(configured).collect(),
             books_join: Some(self.books_join),
             anonymous: self.anonymous,
-            rights_script: self.rights_script.clone(),
+            permissions_script: self.permissions_script.clone(),
             entitlements_claim: self.config.licence_claims.entitlements.clone(),
             roles: self.config.licence_claims.roles.clone(),
             limits_connections: limit_sessions(&self.config.licence_claims.roles)
@@ -152,15 +152,15 @@ fn common(one: &Pattern, other: &Pattern) -> Option<Pattern> {
 }
 
 /// The permissions of clients without a token.
-pub(super) fn anonymous(config: &Config, core: &CoreRules) -> AnonymousRights {
+pub(super) fn anonymous(config: &Config, core: &CoreRules) -> AnonymousPermissions {
     let own = anonymous_at_edge(config);
-    AnonymousRights { read: core.anonymous.read && own.read, write: core.anonymous.write && own.write }
+    AnonymousPermissions { read: core.anonymous.read && own.read, write: core.anonymous.write && own.write }
 }
 
 /// The most that the edge node's own settings permit. `write` restricts clients only if it is set explicitly.
-fn anonymous_at_edge(config: &Config) -> AnonymousRights {
+fn anonymous_at_edge(config: &Config) -> AnonymousPermissions {
     let own = config.auth.anonymous;
-    AnonymousRights { write: own.write || !config.is_anonymous_write_set, ..own }
+    AnonymousPermissions { write: own.write || !config.is_anonymous_write_set, ..own }
 }
 
 /// The channel rules of an edge node, each with its guard. A topic gets its kind from the core cluster's rule, and the
@@ -171,8 +171,8 @@ pub(super) fn channels(config: &Config, core: &CoreRules) -> Vec<(ChannelRule, O
     }
 
     let (join, write) = default_access(anonymous_at_edge(config));
-    let any = [ChannelRule { join, write, ..ChannelRule::of_own_channel(Pattern::all()) }];
-    let own = if config.has_channel_entries { &config.channels[..] } else { &any };
+    let any = [ChannelRule { join, write, ..ChannelRule::of_custom_channel(Pattern::all()) }];
+    let own = if config.has_channel_rules { &config.channels[..] } else { &any };
     let mut combined = Vec::new();
     for channel in &core.channels {
         let kind = match channel.kind {
@@ -207,7 +207,7 @@ pub(super) fn channels(config: &Config, core: &CoreRules) -> Vec<(ChannelRule, O
 }
 
 /// Restricts the permissions on custom channels. Returns the patterns of those that only the core cluster has.
-pub(super) fn narrow_own_channels(custom: &mut [ChannelRule], core: &CoreRules) -> Vec<Pattern> {
+pub(super) fn narrow_custom_channels(custom: &mut [ChannelRule], core: &CoreRules) -> Vec<Pattern> {
     for rule in custom.iter_mut().filter(|_| !are_known(core)) {
         (rule.join, rule.write) = (Access::Nobody, Access::Nobody);
     }
@@ -241,8 +241,8 @@ mod tests {
                 .collect(),
             allow: vec!["ticker:EUR*".parse().unwrap(), "ticker:VIP".parse().unwrap()],
             books_join: None,
-            anonymous: AnonymousRights { read: false, write: false },
-            rights_script: None,
+            anonymous: AnonymousPermissions { read: false, write: false },
+            permissions_script: None,
             entitlements_claim: None,
             roles: Roles::default(),
             limits_connections: false,

@@ -7,7 +7,7 @@ use tickwire_market::{Symbol, TICKER_PREFIX};
 use super::{ActiveSettings, ChannelSetting, Route};
 use crate::{
     permissions::{Action, Actor, Content, Gate},
-    topic_names::{ALL_COPIES, ALL_TICKERS, OWN_STATE_PREFIX},
+    topic_names::{ALL_COPIES, ALL_TICKERS, CUSTOM_STATE_PREFIX},
 };
 
 impl ActiveSettings {
@@ -25,20 +25,20 @@ impl ActiveSettings {
 
     /// The edge node that has the key with this name.
     pub fn edge_node(&self, name: &str) -> Actor<'_> {
-        Actor::EdgeNode(self.config.site_keys.get(name))
+        Actor::EdgeNode(self.config.edge_keys.get(name))
     }
 
     /// The gate of a name whose route is known.
     pub fn gate_on(&self, route: Option<Route>, name: &str) -> Gate {
         match route {
-            Some(Route::Channel(index) | Route::CoreRoom(index)) => self.entry_gate(&self.channels[index], name),
-            Some(Route::UserCode(index)) => Gate::of_own_channel(&self.own_channels[index]),
+            Some(Route::Channel(index) | Route::CoreRoom(index)) => self.channel_gate(&self.channels[index], name),
+            Some(Route::Custom(index)) => Gate::of_custom_channel(&self.custom_channels[index]),
             Some(Route::Operators) => Gate::read_only(Content::Events, Access::Nobody),
-            Some(Route::Internal) if name.starts_with(OWN_STATE_PREFIX) => {
+            Some(Route::Internal) if name.starts_with(CUSTOM_STATE_PREFIX) => {
                 Gate::read_only(Content::State, Access::Nobody)
             }
             // The APIs serve quotes even if no rule offers their topics.
-            None if name.starts_with(TICKER_PREFIX) && !self.is_closed_to_site(name) => {
+            None if name.starts_with(TICKER_PREFIX) && !self.is_closed_to_edge_node(name) => {
                 Gate::read_only(Content::Local, self.narrowed_by_core(self.default_join(), name))
             }
             Some(Route::TopicType(_) | Route::Watchlist | Route::Occupancy | Route::Internal | Route::NotAtEdge)
@@ -47,11 +47,11 @@ impl ActiveSettings {
     }
 
     /// The gate of a name that belongs to a `[[channel]]` rule.
-    pub fn entry_gate(&self, channel: &ChannelSetting, name: &str) -> Gate {
+    pub fn channel_gate(&self, channel: &ChannelSetting, name: &str) -> Gate {
         let gate = self.screened(channel.gate);
         let scripts = &self.fixed.authorizer;
         match gate.content {
-            Content::MarketData | Content::State if self.is_closed_to_site(name) => Gate::CLOSED,
+            Content::MarketData | Content::State if self.is_closed_to_edge_node(name) => Gate::CLOSED,
             // No setting opens the private state of a script.
             Content::State if scripts.hides(name) => Gate { join: Access::Nobody, has_script: true, ..gate },
             Content::State if scripts.trusts(name) => Gate { has_script: true, ..gate },
@@ -61,7 +61,7 @@ impl ActiveSettings {
 
     /// The gate of market data that the permission for a ticker does not include, such as `book:IBM`.
     pub fn topic_type_gate(&self, name: &str) -> Gate {
-        if self.is_closed_to_site(name) {
+        if self.is_closed_to_edge_node(name) {
             return Gate::CLOSED;
         }
 

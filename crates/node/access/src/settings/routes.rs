@@ -5,7 +5,7 @@ use tickwire_channels::Pattern;
 use tickwire_config::{ChannelKind, ChannelRule, Config, topic_words::is_catch_all_for};
 use tickwire_presence::OCCUPANCY_PREFIX;
 
-use crate::topic_names::{CLUSTER_EVENTS, DEVICE_EVENTS, INTERNAL_PREFIX, OWN_STATE_PREFIX, WATCHLIST_PREFIX};
+use crate::topic_names::{CLUSTER_EVENTS, CUSTOM_STATE_PREFIX, DEVICE_EVENTS, INTERNAL_PREFIX, WATCHLIST_PREFIX};
 
 /// The channel rule or the part of the server that serves a topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -13,7 +13,7 @@ pub enum Route {
     /// The `[[channel]]` rule with this index.
     Channel(usize),
     /// The custom channel with this index in the program.
-    UserCode(usize),
+    Custom(usize),
     /// The topic type with this index in the catalog.
     TopicType(usize),
     /// A watchlist. It belongs to one join, so nothing is published on its topic.
@@ -54,7 +54,7 @@ pub(super) struct Routes(Vec<(Pattern, Route)>);
 
 impl Routes {
     pub(super) fn new(config: &Config, topic_types: &[TopicTypePattern], custom: &[ChannelRule]) -> Self {
-        let absent = config.own_channels.iter().filter(|rule| custom.iter().all(|it| it.pattern != rule.pattern));
+        let absent = config.custom_channels.iter().filter(|rule| custom.iter().all(|it| it.pattern != rule.pattern));
         Self::of(&config.channels, topic_types, custom, absent.map(|rule| rule.pattern.clone()).collect())
     }
 
@@ -100,7 +100,7 @@ impl Routes {
             (Pattern::Exact(CLUSTER_EVENTS.into()), Route::Operators),
             (Pattern::Exact(DEVICE_EVENTS.into()), Route::Operators),
         ];
-        routes.extend(custom.iter().enumerate().map(|(index, rule)| (rule.pattern.clone(), Route::UserCode(index))));
+        routes.extend(custom.iter().enumerate().map(|(index, rule)| (rule.pattern.clone(), Route::Custom(index))));
         // Other nodes may have these channels, so a catch-all must not open their topics.
         routes.extend(absent.into_iter().map(|pattern| (pattern, Route::Internal)));
         let named = |precedence| {
@@ -109,7 +109,7 @@ impl Routes {
         };
         routes.extend(named(Precedence::Reserved));
         let mut built_in: Vec<_> = named(Precedence::BeforeCatchAll).collect();
-        built_in.push((Pattern::Prefix(OWN_STATE_PREFIX.into()), Route::Internal));
+        built_in.push((Pattern::Prefix(CUSTOM_STATE_PREFIX.into()), Route::Internal));
         built_in.push((Pattern::Prefix(WATCHLIST_PREFIX.into()), Route::Watchlist));
         // Presence publishes the names of occupied topics there. Without presence, applications can use these names.
         if channels.iter().chain(custom).any(|rule| rule.presence) {

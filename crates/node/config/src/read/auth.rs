@@ -15,10 +15,10 @@ use tickwire_trust::ClientTls;
 
 pub(crate) use self::jwt::has_token_keys;
 use crate::{
-    edge::SiteKey,
+    edge::EdgeKey,
     pre_shared_keys::{PskEncodings, decode_hex},
     reader::Section,
-    sections::{AnonymousRights, ApiKeyConfig, AuthConfig, PublishMode, Scope},
+    sections::{AnonymousPermissions, ApiKeyConfig, AuthConfig, PublishMode, Scope},
     units::{UNIX_SECONDS_MAX, show_time},
     values::Setting,
 };
@@ -30,7 +30,7 @@ const API_KEY_BYTES: usize = 16;
 pub(super) struct AuthDetails {
     pub(super) script: Option<Arc<str>>,
     pub(super) jwks_tls: ClientTls,
-    pub(super) site_keys: BTreeMap<String, SiteKey>,
+    pub(super) edge_keys: BTreeMap<String, EdgeKey>,
     pub(super) reader_keys: BTreeMap<String, Arc<[Pattern]>>,
     pub(super) psk_encodings: PskEncodings,
     pub(super) is_anonymous_write_set: bool,
@@ -64,7 +64,10 @@ pub(super) fn auth(s: &Section<'_>, is_restricted: bool, was_closed: bool) -> (A
             a.warn("read", "is not set, so prices stay closed to visitors until a restart; set it to true or false");
         }
         (
-            AnonymousRights { read: a.value("read", !is_restricted && !was_closed), write: a.value("write", false) },
+            AnonymousPermissions {
+                read: a.value("read", !is_restricted && !was_closed),
+                write: a.value("write", false),
+            },
             a.has("write"),
         )
     });
@@ -72,11 +75,11 @@ pub(super) fn auth(s: &Section<'_>, is_restricted: bool, was_closed: bool) -> (A
     let mut keys: Vec<ApiKeyConfig> = Vec::new();
     let mut names = HashSet::new();
     let mut secrets = HashSet::new();
-    let mut site_keys = BTreeMap::new();
+    let mut edge_keys = BTreeMap::new();
     let mut reader_keys = BTreeMap::new();
     let mut psk_encodings = PskEncodings::default();
     s.sections("key", |k| {
-        let key = api_key(k, &mut site_keys, &mut reader_keys, &mut psk_encodings)?;
+        let key = api_key(k, &mut edge_keys, &mut reader_keys, &mut psk_encodings)?;
         if !names.insert(key.name.clone()) {
             k.problem("name", format!("{} is also the name of an earlier key; use a unique name", key.name.to_toml()));
         }
@@ -91,7 +94,7 @@ pub(super) fn auth(s: &Section<'_>, is_restricted: bool, was_closed: bool) -> (A
         AuthDetails {
             script,
             jwks_tls,
-            site_keys,
+            edge_keys,
             reader_keys,
             psk_encodings,
             is_anonymous_write_set,
@@ -108,15 +111,15 @@ pub(super) fn has_reader_keys(s: &Section<'_>) -> bool {
 
 /// A warning if DTLS clients may be unable to use the keys of devices. Those are the keys without scopes, and the binary ones.
 pub(super) fn dtls_warning(auth: &AuthConfig, details: &AuthDetails) -> Option<String> {
-    let has_scope = |key: &ApiKeyConfig| !key.scopes.is_empty() || details.site_keys.contains_key(&key.name);
+    let has_scope = |key: &ApiKeyConfig| !key.scopes.is_empty() || details.edge_keys.contains_key(&key.name);
     let encodings = &details.psk_encodings;
     encodings.length_warning(auth.keys.iter().filter(|key| !has_scope(key) || encodings.hex.contains(&key.name)))
 }
 
-/// Adds the key's lists to `site_keys` or `reader_keys`, and its encoding to `psk_encodings`.
+/// Adds the key's lists to `edge_keys` or `reader_keys`, and its encoding to `psk_encodings`.
 fn api_key(
     s: &Section<'_>,
-    site_keys: &mut BTreeMap<String, SiteKey>,
+    edge_keys: &mut BTreeMap<String, EdgeKey>,
     reader_keys: &mut BTreeMap<String, Arc<[Pattern]>>,
     psk_encodings: &mut PskEncodings,
 ) -> Option<ApiKeyConfig> {
@@ -157,7 +160,7 @@ fn api_key(
     }
     let expires = s.option_by("expires", |node| unix_seconds(&node.describe()), |seconds| show_time(*seconds));
     if is_edge_key {
-        site_keys.extend(name.clone().zip(Some(super::edge_key::edge_key(s))));
+        edge_keys.extend(name.clone().zip(Some(super::edge_key::edge_key(s))));
     } else {
         reader_keys.extend(name.clone().zip(reader_topics(s, scopes.is_some())));
     }
@@ -206,8 +209,8 @@ pub(super) fn key_secret(s: &Section<'_>) -> (Option<Secret>, bool) {
 /// HTTP drops the spaces around a key, such as the one that `echo KEY > file` leaves on Windows. Devices can send them, so both forms are accepted.
 fn also_trimmed(secret: Secret) -> Secret {
     let trimmed = String::from_utf8_lossy(secret.expose().trim_ascii()).into_owned();
-    let is_usable = secret.released_text().is_none() && trimmed.len() >= API_KEY_BYTES;
-    if is_usable { secret.with_released_text(trimmed) } else { secret }
+    let is_usable = secret.alternative_text().is_none() && trimmed.len() >= API_KEY_BYTES;
+    if is_usable { secret.with_alternative_text(trimmed) } else { secret }
 }
 
 pub(super) fn has_several_lines(secret: &Secret) -> bool {

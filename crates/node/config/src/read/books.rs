@@ -3,9 +3,9 @@
 use tickwire_market::{Book, BooksConfig};
 
 use super::channel::{default_access, warn_if_opened};
-use crate::{Access, AnonymousRights, reader::Section, values::Size};
+use crate::{Access, AnonymousPermissions, reader::Section, values::Size};
 
-pub(super) fn books(s: &Section<'_>, anonymous: AnonymousRights) -> (BooksConfig, Access) {
+pub(super) fn books(s: &Section<'_>, anonymous: AnonymousPermissions) -> (BooksConfig, Access) {
     let BooksConfig { levels_max, bytes_max } = BooksConfig::default();
     let limits = s.until_restart(|s| BooksConfig {
         levels_max: s.between("levels", levels_max, 1, Book::LEVELS_MAX),

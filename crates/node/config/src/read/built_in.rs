@@ -11,7 +11,7 @@ use super::{
     millis, secs,
 };
 use crate::{
-    Access, AnonymousRights, ChannelKind, ChannelRule, KeyAccess, KeyConfig, StateConfig, reader::Section,
+    Access, AnonymousPermissions, ChannelKind, ChannelRule, KeyAccess, KeyConfig, StateConfig, reader::Section,
     topic_words::is_catch_all_for,
 };
 
@@ -42,7 +42,7 @@ impl Groups {
     pub(super) fn add_to(
         self,
         rules: &mut Vec<ChannelRule>,
-        anonymous: AnonymousRights,
+        anonymous: AnonymousPermissions,
         gateways: Gateways,
     ) -> Vec<ChannelRule> {
         let mut all_added = Vec::new();
@@ -61,14 +61,15 @@ impl Groups {
     }
 }
 
-fn tickers(anonymous: AnonymousRights) -> ChannelRule {
+fn tickers(anonymous: AnonymousPermissions) -> ChannelRule {
     let (join, _) = default_access(anonymous);
     prefix_rule("ticker:", ChannelKind::Ticker, (join, Access::Nobody))
 }
 
 /// On a node with devices, topics of any other name are messages for clients with a token.
 fn messages(gateways: Gateways) -> impl Iterator<Item = ChannelRule> {
-    let is_needed = (gateways.has_mqtt || gateways.has_coap || gateways.has_own_ports) || gateways.has_site_messages;
+    let is_needed =
+        (gateways.has_mqtt || gateways.has_coap || gateways.has_custom_listeners) || gateways.has_edge_messages;
     let rule = |prefix| {
         prefix_rule(prefix, ChannelKind::Topic { offline_messages: OFFLINE_MESSAGES }, (Access::Token, Access::Token))
     };

@@ -19,7 +19,7 @@ use super::{
 use crate::{
     layers::TreeNode,
     reader::Section,
-    sections::{Access, AnonymousRights, ChannelKind, ChannelRule, DocConfig, KeyAccess, KeyConfig, StateConfig},
+    sections::{Access, AnonymousPermissions, ChannelKind, ChannelRule, DocConfig, KeyAccess, KeyConfig, StateConfig},
     values::{Setting, Size},
 };
 
@@ -38,9 +38,9 @@ impl Setting for Pattern {
 pub(super) struct Gateways {
     pub(super) has_mqtt: bool,
     pub(super) has_coap: bool,
-    pub(super) has_own_ports: bool,
+    pub(super) has_custom_listeners: bool,
     /// Whether an edge location may send the messages of its devices.
-    pub(super) has_site_messages: bool,
+    pub(super) has_edge_messages: bool,
 }
 
 /// All channel rules.
@@ -64,13 +64,19 @@ pub(super) fn guard(s: &Section<'_>) -> Option<Arc<str>> {
 }
 
 /// Who may join and who may write, unless a rule says otherwise.
-pub fn default_access(anonymous: AnonymousRights) -> (Access, Access) {
+pub fn default_access(anonymous: AnonymousPermissions) -> (Access, Access) {
     let access = |anyone| if anyone { Access::Anyone } else { Access::Token };
     (access(anonymous.read), access(anonymous.write))
 }
 
 /// Warns if the key `join` or `write` gives anonymous clients a permission that `auth.anonymous` denies them.
-pub(super) fn warn_if_opened(s: &Section<'_>, anonymous: AnonymousRights, topics: &str, join: Access, write: Access) {
+pub(super) fn warn_if_opened(
+    s: &Section<'_>,
+    anonymous: AnonymousPermissions,
+    topics: &str,
+    join: Access,
+    write: Access,
+) {
     // Public copies on a locked server are the purpose of delayed data.
     let are_copies = topics.strip_prefix(TICKER_PREFIX).is_some_and(|symbols| symbols.starts_with(COPY_PREFIX));
     let may_read = anonymous.read || are_copies;
@@ -84,7 +90,12 @@ pub(super) fn warn_if_opened(s: &Section<'_>, anonymous: AnonymousRights, topics
     }
 }
 
-pub(super) fn channels(root: &Section<'_>, anonymous: AnonymousRights, gateways: Gateways, groups: Groups) -> Channels {
+pub(super) fn channels(
+    root: &Section<'_>,
+    anonymous: AnonymousPermissions,
+    gateways: Gateways,
+    groups: Groups,
+) -> Channels {
     let mut channels = Channels::default();
     let mut patterns = HashSet::new();
     root.sections("channel", |s| {
@@ -208,7 +219,7 @@ fn custom_channel(s: &Section<'_>, pattern: Option<Pattern>) -> Option<ChannelRu
     let join = s.choice("join", Access::Token, &ACCESS[..2]);
     let write = s.choice("write", Access::Token, &ACCESS);
     let presence = s.value("presence", false);
-    Some(ChannelRule { join, write, presence, ..ChannelRule::of_own_channel(pattern?) })
+    Some(ChannelRule { join, write, presence, ..ChannelRule::of_custom_channel(pattern?) })
 }
 
 impl ChannelRule {
@@ -219,7 +230,7 @@ impl ChannelRule {
     }
 
     /// The rule of a custom channel that the file does not name. Its broadcasts follow the rules of a room without a history.
-    pub fn of_own_channel(pattern: Pattern) -> Self {
+    pub fn of_custom_channel(pattern: Pattern) -> Self {
         let kind =
             ChannelKind::Room { broadcast: Vec::new(), echo: Vec::new(), history: 0, history_keep: HISTORY_KEEP };
         Self { pattern, kind, join: Access::Token, write: Access::Token, presence: false }
@@ -231,7 +242,7 @@ fn channel(
     s: &Section<'_>,
     pattern: Option<Pattern>,
     kind: Option<&str>,
-    anonymous: AnonymousRights,
+    anonymous: AnonymousPermissions,
 ) -> Option<(ChannelRule, Option<Arc<str>>)> {
     let (join, write) = default_access(anonymous);
     // Occupancy reveals the names of topics, so it needs a token by default.

@@ -2,7 +2,7 @@
 
 use tickwire_pubsub::Pattern;
 
-use crate::{Section, Setting as _, TreeNode, edge::SiteKey};
+use crate::{Section, Setting as _, TreeNode, edge::EdgeKey};
 
 /// Reads patterns of topics. MQTT clients write `plant/paris/#` for `plant:paris/*`.
 pub fn topics(node: &TreeNode) -> Result<Vec<Pattern>, String> {
@@ -21,13 +21,13 @@ pub fn topics(node: &TreeNode) -> Result<Vec<Pattern>, String> {
 }
 
 /// Reads the lists of the `[[auth.key]]` of an edge location.
-pub(super) fn edge_key(s: &Section<'_>) -> SiteKey {
+pub(super) fn edge_key(s: &Section<'_>) -> EdgeKey {
     let allow = s.value_by("allow", Vec::new(), topics, Vec::to_toml);
     let publish = s.value_by("publish", Vec::new(), topics, Vec::to_toml);
     let devices = s.value("devices", Vec::<Pattern>::new());
     if allow.is_empty() && publish.is_empty() && devices.is_empty() {
         s.warn("allow", "is empty, so this edge location can read nothing; for all tickers, set it to [\"ticker:*\"]");
     }
-    SiteKey { allow: allow.into(), publish: publish.into(), devices: devices.into() }
+    EdgeKey { allow: allow.into(), publish: publish.into(), devices: devices.into() }
 }
 

@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use super::{Section, limits};
 use crate::{
     ListenConfig,
-    own_ports::{OwnAddress, table},
+    custom_listeners::{ListenerAddress, table},
     values::Setting as _,
 };
 
@@ -62,7 +62,7 @@ impl Ports<'_> {
     }
 
     /// The custom listeners. Those without TLS come first.
-    fn custom(&mut self) -> Vec<OwnAddress> {
+    fn custom(&mut self) -> Vec<ListenerAddress> {
         let s = self.s;
         let mut ports = Vec::new();
         for has_tls in [false, true] {
@@ -76,7 +76,7 @@ impl Ports<'_> {
                     s.problem(key, format!("{name} = {text:?} is also the address of {other}; give each its own port"));
                 }
                 self.taken.push((format!("{key}.{name}"), address));
-                ports.push(OwnAddress { name, address, has_tls });
+                ports.push(ListenerAddress { name, address, has_tls });
             }
         }
         ports.sort_by_key(|port| (port.has_tls, port.name.clone()));

@@ -213,7 +213,7 @@ impl Reread {
         self.config.entries.extend(entries.into_iter().filter(is_of_key));
         self.config.auth.keys = auth.keys;
         self.has_new_key_list = true;
-        self.config.site_keys = details.site_keys;
+        self.config.edge_keys = details.edge_keys;
         self.config.reader_keys = details.reader_keys;
         self.config.psk_encodings = details.psk_encodings;
 

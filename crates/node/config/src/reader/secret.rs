@@ -35,7 +35,7 @@ impl Section<'_> {
                 self.problem(key, "is not a string; write it in quotes");
                 return None;
             };
-            let verbatim = node.released_text.as_ref().unwrap_or(&text).clone();
+            let verbatim = node.alternative_text.as_ref().unwrap_or(&text).clone();
             let text = without_line_end(&text).to_owned();
             return self.accept_secret(Written { key, text, verbatim }, bytes_min);
         };
@@ -104,6 +104,6 @@ impl Section<'_> {
                      secret. Create a new one with: openssl rand -hex 32"));
             return Some(Secret::new(verbatim));
         }
-        Some(Secret::new(text).with_released_text(verbatim))
+        Some(Secret::new(text).with_alternative_text(verbatim))
     }
 }

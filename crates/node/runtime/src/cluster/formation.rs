@@ -45,26 +45,26 @@ pub struct Formation {
 
 impl Formation {
     pub fn new(peers: PeerClient) -> Self {
-        let progress = watch::Sender::new(Progress { is_started: false, is_formed: peers.is_single_node() });
+        let progress = watch::Sender::new(Progress { is_started: false, is_complete: peers.is_single_node() });
         Self { peers, progress, has_known_nodes: CancellationToken::new(), started: Notify::new() }
     }
 
     /// Whether all expected nodes have started, or the wait for them has ended. It stays `true` when nodes are lost
     /// later.
-    pub fn is_formed(&self) -> bool {
-        self.progress.borrow().is_formed
+    pub fn is_complete(&self) -> bool {
+        self.progress.borrow().is_complete
     }
 
     /// Resolves when the start is complete.
     pub async fn completed(&self) {
         // This cannot fail, because `self` owns the sender.
-        let _ = self.progress.subscribe().wait_for(|progress| progress.is_formed).await;
+        let _ = self.progress.subscribe().wait_for(|progress| progress.is_complete).await;
     }
 
     /// Whether the start is complete, or the missing nodes are only guessed. Clients wait only for this. Edge nodes
     /// wait for the complete start, because they can keep their messages queued.
     pub fn has_known_nodes(&self) -> bool {
-        self.is_formed() || self.has_known_nodes.is_cancelled()
+        self.is_complete() || self.has_known_nodes.is_cancelled()
     }
 
     pub async fn known_nodes(&self) {
@@ -86,8 +86,8 @@ impl Formation {
     pub async fn watch(&self, is_loaded: impl Fn() -> bool, expected: impl Fn() -> ExpectedNodes) {
         self.started.notified().await;
         let began = Instant::now();
-        while !self.is_formed() {
-            let own = Progress { is_started: is_loaded(), is_formed: false };
+        while !self.is_complete() {
+            let own = Progress { is_started: is_loaded(), is_complete: false };
             self.progress.send_replace(own);
             let mut nodes = self.progress_of_peers().await;
             nodes.push(own);
@@ -107,7 +107,7 @@ impl Formation {
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
-        self.progress.send_replace(Progress { is_started: true, is_formed: true });
+        self.progress.send_replace(Progress { is_started: true, is_complete: true });
     }
 
     async fn progress_of_peers(&self) -> Vec<Progress> {
@@ -118,14 +118,14 @@ impl Formation {
 
 /// A node that joins a running cluster does not wait for the nodes that this cluster lacks.
 fn have_all_started(nodes: &[Progress], expected: usize) -> bool {
-    nodes.iter().any(|node| node.is_formed) || nodes.iter().filter(|node| node.is_started).count() >= expected
+    nodes.iter().any(|node| node.is_complete) || nodes.iter().filter(|node| node.is_started).count() >= expected
 }
 
 #[test]
 fn cluster_is_complete_when_all_nodes_have_started_or_one_has_seen_that() {
     let starting = Progress::default();
     let waiting = Progress { is_started: true, ..starting };
-    let running = Progress { is_formed: true, ..waiting };
+    let running = Progress { is_complete: true, ..waiting };
     let peers = [&[][..], &[waiting], &[waiting, starting], &[waiting, waiting], &[running]];
     assert_eq!(
         peers.map(|peers| have_all_started(&[peers, &[waiting]].concat(), 3)),

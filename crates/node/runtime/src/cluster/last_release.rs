@@ -10,10 +10,10 @@ use tickwire_config::{Config, Secret};
 pub fn secrets(config: &Config) -> Secrets {
     let cluster = &config.cluster;
     let secret = cluster.secret.as_ref();
-    let current = secret.map(|secret| secret.released_text().unwrap_or(secret.expose()));
+    let current = secret.map(|secret| secret.alternative_text().unwrap_or(secret.expose()));
     let previous = match &cluster.secret_previous {
-        Some(previous) => Some(previous.released_text().unwrap_or(previous.expose())),
-        None => secret.filter(|secret| secret.released_text().is_some()).map(Secret::expose),
+        Some(previous) => Some(previous.alternative_text().unwrap_or(previous.expose())),
+        None => secret.filter(|secret| secret.alternative_text().is_some()).map(Secret::expose),
     };
     Secrets::new(&cluster.name, current, previous)
 }

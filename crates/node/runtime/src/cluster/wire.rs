@@ -18,7 +18,7 @@ pub struct Progress {
     /// The node has joined its peers and loaded its store.
     pub(super) is_started: bool,
     /// It has seen all expected nodes start.
-    pub(super) is_formed: bool,
+    pub(super) is_complete: bool,
 }
 
 impl Request for ReadProgress {
@@ -37,12 +37,12 @@ impl Request for ReadProgress {
     }
 
     fn encode_answer(answer: &Progress, body: &mut BytesMut) {
-        write_message(&pb::ServerProgress { started: answer.is_started, formed: answer.is_formed }, body);
+        write_message(&pb::ServerProgress { started: answer.is_started, formed: answer.is_complete }, body);
     }
 
     fn decode_answer(body: Bytes) -> Option<Progress> {
         let answer = pb::ServerProgress::decode(body).ok()?;
-        Some(Progress { is_started: answer.started, is_formed: answer.formed })
+        Some(Progress { is_started: answer.started, is_complete: answer.formed })
     }
 }
 

@@ -7,7 +7,7 @@ use tickwire_pubsub::requests::{Handlers, NodeAnswer};
 
 use super::{
     Persistence,
-    wire::{AwaitSaved, ShareFolders},
+    wire::{AwaitSaved, ShareDirectories},
 };
 
 impl Persistence {
@@ -16,7 +16,7 @@ impl Persistence {
         let persistence = Arc::clone(self);
         handlers.serve(move |_, AwaitSaved { flush }| persistence.saved_here(flush));
         let persistence = Arc::clone(self);
-        handlers.serve(move |_, request: ShareFolders| Arc::clone(&persistence).answer_directories(request));
+        handlers.serve(move |_, request: ShareDirectories| Arc::clone(&persistence).answer_directories(request));
     }
 
     /// Waits until each node has all its earlier changes in its store. The deadline applies to each node.

@@ -15,7 +15,7 @@ const FIRST_VERIFY_DELAY: Duration = Duration::from_mins(5);
 impl Persistence {
     /// Verifies the whole file from time to time. It returns only if the store is not embedded.
     pub(super) async fn verify_periodically(&self) {
-        if !self.has_folder() {
+        if !self.has_data_directory() {
             return;
         }
         tokio::time::sleep(FIRST_VERIFY_DELAY).await;
@@ -41,7 +41,7 @@ impl Persistence {
 
     /// Whether a read that has just ended may have missed rows because of damage that is not recorded yet.
     pub(crate) async fn has_new_damage(&self) -> bool {
-        let Some(store) = self.store().filter(|store| self.has_folder() && !store.is_known_intact()) else {
+        let Some(store) = self.store().filter(|store| self.has_data_directory() && !store.is_known_intact()) else {
             return false;
         };
         let is_intact = store.status().await.is_ok_and(|status| self.new_damage_us(&status.warnings).is_none());

@@ -24,7 +24,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     Persistence, SAVE_INTERVAL,
-    wire::{FolderAnswer, ShareFolders, decode_records, encode_records},
+    wire::{DirectoryAnswer, ShareDirectories, decode_records, encode_records},
 };
 
 /// Followed by the name of the node that has written the register.
@@ -85,7 +85,7 @@ impl Directories {
 }
 
 impl Persistence {
-    pub fn has_folder(&self) -> bool {
+    pub fn has_data_directory(&self) -> bool {
         self.data_directory().is_some()
     }
 
@@ -96,7 +96,7 @@ impl Persistence {
 
     /// Reads which nodes were in the cluster.
     pub(super) async fn load_nodes(&self, store: &dyn Store) -> Result<(), StoreError> {
-        if !self.has_folder() {
+        if !self.has_data_directory() {
             return Ok(());
         }
         let name = |row: &Entry, prefix: &[u8]| String::from_utf8_lossy(&row.key[prefix.len()..]).into_owned();
@@ -185,8 +185,8 @@ impl Persistence {
     }
 
     /// Marks the data directory and tells the peers, until cancelled.
-    pub async fn watch_folders(self: Arc<Self>, cancel: CancellationToken) {
-        if !self.has_folder() || self.peers.is_single_node() {
+    pub async fn watch_data_directories(self: Arc<Self>, cancel: CancellationToken) {
+        if !self.has_data_directory() || self.peers.is_single_node() {
             return cancel.cancelled().await;
         }
         let watch = async {
@@ -221,11 +221,11 @@ impl Persistence {
 
     async fn tell_peer(&self, node: &NodeId) -> bool {
         let sent = self.state.lock().directories.register.clone();
-        let request = ShareFolders { records: sent.records().clone(), rows: Vec::new() };
+        let request = ShareDirectories { records: sent.records().clone(), rows: Vec::new() };
         let (storage, records) = match self.peers.ask(node, &request, ANSWER_TIMEOUT).await {
-            Ok(FolderAnswer::Saved(records)) => (PeerStorage::DataDirectory, records),
-            Ok(FolderAnswer::NoDirectory) => (PeerStorage::Other, FolderRecords::new()),
-            Ok(FolderAnswer::Refused) | Err(_) => return false,
+            Ok(DirectoryAnswer::Saved(records)) => (PeerStorage::DataDirectory, records),
+            Ok(DirectoryAnswer::NoDirectory) => (PeerStorage::Other, FolderRecords::new()),
+            Ok(DirectoryAnswer::Refused) | Err(_) => return false,
         };
         let is_saved = self.change_register(|register, _| register.merge(&records)).await.is_ok();
         let mut state = self.state.lock();
@@ -238,16 +238,16 @@ impl Persistence {
 
     pub(super) async fn answer_directories(
         self: Arc<Self>,
-        ShareFolders { records, rows }: ShareFolders,
-    ) -> FolderAnswer {
-        if !self.has_folder() {
-            return FolderAnswer::NoDirectory;
+        ShareDirectories { records, rows }: ShareDirectories,
+    ) -> DirectoryAnswer {
+        if !self.has_data_directory() {
+            return DirectoryAnswer::NoDirectory;
         }
         let is_adopted = rows.is_empty() || self.adopt(rows).await;
         if !is_adopted || self.change_register(|register, _| register.merge(&records)).await.is_err() {
-            return FolderAnswer::Refused;
+            return DirectoryAnswer::Refused;
         }
-        FolderAnswer::Saved(self.state.lock().directories.register.records().clone())
+        DirectoryAnswer::Saved(self.state.lock().directories.register.records().clone())
     }
 
     /// Changes the register, and marks the data directory if that is due. Others see the change when it is saved.
@@ -271,7 +271,7 @@ impl Persistence {
     pub fn loaded_store(&self) -> Result<Arc<dyn Store>, StoreError> {
         let store = self.store().filter(|_| self.state.lock().is_loaded);
         store.ok_or_else(|| StoreError::Unavailable {
-            place: if self.has_folder() { "the directory" } else { "the database" }.to_owned(),
+            place: if self.has_data_directory() { "the directory" } else { "the database" }.to_owned(),
             reason: "not loaded yet".to_owned(),
         })
     }

@@ -26,7 +26,7 @@ impl Persistence {
         if lacks_database || !store.commit(rows.into_iter().map(put).collect()).await?.unsaved.is_empty() {
             return Err(ImportError::Unavailable("one of the databases does not work".to_owned()));
         }
-        if self.has_folder() && !self.peers.is_single_node() {
+        if self.has_data_directory() && !self.peers.is_single_node() {
             // An earlier copy of the data directory lacks these rows. The task that saves the values reports a store
             // that fails.
             let _ = self.change_register(FolderRegister::adopt).await;

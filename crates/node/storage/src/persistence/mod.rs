@@ -534,7 +534,7 @@ impl Persistence {
             // either.
             state.is_writable && state.removed.is_empty()
         };
-        if !can_wait || !self.has_folder() {
+        if !can_wait || !self.has_data_directory() {
             self.commit(store, std::mem::take(gathered)).await?;
         }
         Ok(())

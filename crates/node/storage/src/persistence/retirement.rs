@@ -21,7 +21,7 @@ use tickwire_store::{Entry, StoreError};
 
 use super::{
     Persistence, imported, rooms,
-    wire::{FolderAnswer, ShareFolders},
+    wire::{DirectoryAnswer, ShareDirectories},
 };
 
 /// The receiver commits the rows of a request together, which delays the saving of its last values.
@@ -56,7 +56,7 @@ impl Persistence {
 
     /// Resolves when other data directories have all that this one has, and the peers know it. The node must have
     /// handed over its memory.
-    pub async fn retire_folder(self: &Arc<Self>) {
+    pub async fn retire_data_directory(self: &Arc<Self>) {
         // Rows that arrive later would stay here.
         *self.is_retiring.lock().await = true;
         self.all_rows_saved().await;
@@ -152,8 +152,8 @@ impl Persistence {
 
     /// Returns whether the node has saved the rows.
     pub(super) async fn offer(&self, heir: &NodeId, rows: &[Entry]) -> Result<bool, StoreError> {
-        let request = ShareFolders { records: FolderRecords::new(), rows: rows.to_vec() };
-        let Ok(FolderAnswer::Saved(records)) = self.peers.ask(heir, &request, ANSWER_TIMEOUT).await else {
+        let request = ShareDirectories { records: FolderRecords::new(), rows: rows.to_vec() };
+        let Ok(DirectoryAnswer::Saved(records)) = self.peers.ask(heir, &request, ANSWER_TIMEOUT).await else {
             return Ok(false);
         };
         self.change_register(|register, _| register.merge(&records)).await?;

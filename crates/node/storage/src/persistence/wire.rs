@@ -75,21 +75,21 @@ impl Request for ReadBarRows {
 
 /// Sends a node the register of data directories, or bars to save in its own.
 #[derive(Debug)]
-pub struct ShareFolders {
+pub struct ShareDirectories {
     pub(super) records: FolderRecords,
     pub(super) rows: Vec<Entry>,
 }
 
 #[derive(Debug)]
-pub enum FolderAnswer {
+pub enum DirectoryAnswer {
     /// With all that the node knows now.
     Saved(FolderRecords),
     Refused,
     NoDirectory,
 }
 
-impl Request for ShareFolders {
-    type Answer = FolderAnswer;
+impl Request for ShareDirectories {
+    type Answer = DirectoryAnswer;
     const NUMBER: u32 = 26;
     const ANSWER_NUMBER: u32 = 25;
 
@@ -107,22 +107,22 @@ impl Request for ShareFolders {
         Some(Self { records: records_from_wire(register?), rows: rows_from_wire(rows) })
     }
 
-    fn encode_answer(answer: &FolderAnswer, body: &mut BytesMut) {
+    fn encode_answer(answer: &DirectoryAnswer, body: &mut BytesMut) {
         let answer = match answer {
-            FolderAnswer::Saved(records) => {
+            DirectoryAnswer::Saved(records) => {
                 pb::ServerFolder { register: Some(records_to_wire(records)), refused: false }
             }
-            FolderAnswer::Refused => pb::ServerFolder { register: None, refused: true },
-            FolderAnswer::NoDirectory => pb::ServerFolder::default(),
+            DirectoryAnswer::Refused => pb::ServerFolder { register: None, refused: true },
+            DirectoryAnswer::NoDirectory => pb::ServerFolder::default(),
         };
         write_message(&answer, body);
     }
 
-    fn decode_answer(body: Bytes) -> Option<FolderAnswer> {
+    fn decode_answer(body: Bytes) -> Option<DirectoryAnswer> {
         Some(match pb::ServerFolder::decode(body).ok()? {
-            pb::ServerFolder { refused: true, .. } => FolderAnswer::Refused,
-            pb::ServerFolder { register: Some(register), .. } => FolderAnswer::Saved(records_from_wire(register)),
-            pb::ServerFolder { register: None, .. } => FolderAnswer::NoDirectory,
+            pb::ServerFolder { refused: true, .. } => DirectoryAnswer::Refused,
+            pb::ServerFolder { register: Some(register), .. } => DirectoryAnswer::Saved(records_from_wire(register)),
+            pb::ServerFolder { register: None, .. } => DirectoryAnswer::NoDirectory,
         })
     }
 }

@@ -47,7 +47,7 @@ impl DerivedAnswer {
 
 impl DerivedSource {
     /// Answers the requests of an edge node, for the whole cluster.
-    pub fn serve_site(self: &Arc<Self>, may_read: MayRead, handlers: &mut Handlers) {
+    pub fn serve_edge_node(self: &Arc<Self>, may_read: MayRead, handlers: &mut Handlers) {
         let source = Arc::clone(self);
         handlers.serve(move |_, ReadDerived(queries)| {
             let mut answers = vec![DerivedAnswer::Elsewhere; queries.len()];

@@ -12,7 +12,7 @@ use std::{
 
 use tickwire_market::bars::Interval;
 
-use crate::{quotes::LastDay, rows::Follow};
+use crate::{quotes::SymbolStatistics, rows::Follow};
 
 /// A topic's `busyness` rises by two with each changed response, and falls by one with each unchanged one. From this
 /// value on, the topic would never pause, so it stops asking for signals.
@@ -96,7 +96,7 @@ impl IdleBackoff {
     }
 
     /// Takes the answer to a read. The activity does not count for `has_changed`, because time alone changes it.
-    pub(super) fn note_statistics(&mut self, statistics: &LastDay, has_changed: bool) {
+    pub(super) fn note_statistics(&mut self, statistics: &SymbolStatistics, has_changed: bool) {
         let session_ends = statistics.session.as_ref().and_then(|session| session.next_us);
         let rate_falls = statistics.activity.filter(|it| it.has_quotes()).map(|_| self.now_us + SHORT_PAUSE_US);
         self.note(has_changed, session_ends.into_iter().chain(rate_falls).min());

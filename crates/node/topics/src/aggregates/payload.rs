@@ -10,7 +10,7 @@ use tickwire_market::{
 };
 
 use super::{active::ACTIVE, day_leaders::DayLeaders, movers::Movers, source::StaleSymbols};
-use crate::quotes::LastDay;
+use crate::quotes::SymbolStatistics;
 
 /// Writes bars as a JSON array. There can be thousands, so this builds no tree of values.
 pub fn write_bars(json: &mut String, bars: impl Iterator<Item = AnyBar>) {
@@ -59,11 +59,13 @@ pub(super) fn bars(symbol: &Symbol, interval: Interval, price: BarPrice, bars: &
 }
 
 /// The statistics of a symbol. Without quotes in the last 24 hours there are no mid prices.
-pub fn statistics(statistics: &LastDay) -> String {
+pub fn statistics(statistics: &SymbolStatistics) -> String {
     statistics_value(statistics).to_string()
 }
 
-pub fn statistics_value(LastDay { mid, traded, activity, days, fields, session, halt }: &LastDay) -> Value {
+pub fn statistics_value(
+    SymbolStatistics { mid, traded, activity, days, fields, session, halt }: &SymbolStatistics,
+) -> Value {
     let mut json = mid.as_ref().map_or_else(|| json!({}), prices);
     json["updates"] = json!(mid.map_or(0, |mid| mid.updates));
     if let Some(activity) = activity {

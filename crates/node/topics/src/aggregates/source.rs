@@ -30,7 +30,7 @@ use super::{
     rankings::Rankings,
     wire::ReadDerived,
 };
-use crate::quotes::{LastDay, LastImport, Quotes, wire::ReadBars};
+use crate::quotes::{LastImport, Quotes, SymbolStatistics, wire::ReadBars};
 
 /// How long a node may take to answer.
 const DEADLINE: Duration = Duration::from_secs(2);
@@ -85,7 +85,7 @@ pub enum DerivedAnswer {
         is_over: bool,
         import: Option<LastImport>,
     },
-    Statistics(LastDay),
+    Statistics(SymbolStatistics),
     Movers(Vec<(Symbol, Statistics)>, StaleSymbols),
     Active(Active, StaleSymbols),
     DayLeaders(DayLeaders, StaleSymbols),
@@ -213,7 +213,7 @@ impl DerivedSource {
     }
 
     /// The statistics of a symbol, without its activity. Empty if the owner does not answer.
-    pub async fn statistics_of(&self, symbol: &Symbol) -> LastDay {
+    pub async fn statistics_of(&self, symbol: &Symbol) -> SymbolStatistics {
         let began = Instant::now();
         loop {
             // The symbol can be moving, and its bars follow it in a moment. An edge node gets the same answer for a
@@ -225,10 +225,10 @@ impl DerivedSource {
                 Some(owner) => {
                     match self.ask_derived(&owner, vec![DerivedQuery::Statistics(symbol.clone())]).await.pop() {
                         Some(Some(DerivedAnswer::Statistics(statistics))) => {
-                            return LastDay { activity: None, ..statistics };
+                            return SymbolStatistics { activity: None, ..statistics };
                         }
                         Some(Some(DerivedAnswer::Elsewhere)) if may_wait => {}
-                        _ => return LastDay::default(),
+                        _ => return SymbolStatistics::default(),
                     }
                 }
             }

@@ -27,7 +27,7 @@ use super::{
     source::{DerivedAnswer, DerivedQuery, Ranking},
 };
 use crate::{
-    quotes::{LastDay, wire::ReadBars},
+    quotes::{SymbolStatistics, wire::ReadBars},
     rows::Follow,
 };
 
@@ -125,7 +125,7 @@ struct Subscribed {
 #[derive(Debug)]
 enum Content {
     Bars(Symbol, SentBars),
-    Statistics(LastDay),
+    Statistics(SymbolStatistics),
     /// A `top:` list in JSON.
     List(String),
 }

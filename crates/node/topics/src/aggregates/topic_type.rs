@@ -75,7 +75,7 @@ impl TopicType for DerivedTopicType {
             .unwrap_or_else(|error| Answer::Ready(Err(error)))
     }
 
-    fn has_copies_at_sites(&self) -> bool {
+    fn opens_at_edge_nodes(&self) -> bool {
         true
     }
 

@@ -21,7 +21,7 @@ use super::{
     source::{DerivedAnswer, DerivedQuery, QUERIES_MAX, Ranking},
 };
 use crate::quotes::{
-    LastDay, LastImport,
+    LastImport, SymbolStatistics,
     wire::{bars_request, day_from_wire, day_to_wire, days_from_wire, days_to_wire, read_bars_request},
 };
 
@@ -165,7 +165,7 @@ fn from_response(response: pb::ServerDerived) -> Option<Vec<DerivedAnswer>> {
             Body::Statistics(mid) => {
                 let traded = decode_traded(traded).ok()?.map(Box::new);
                 let (mid, activity) = decode_active_statistics(mid).ok()?;
-                DerivedAnswer::Statistics(LastDay { mid, traded, activity, ..days_from_wire(days)? })
+                DerivedAnswer::Statistics(SymbolStatistics { mid, traded, activity, ..days_from_wire(days)? })
             }
             Body::Movers(Movers { movers }) if movers.iter().any(|mover| !mover.traded.is_empty()) => {
                 DerivedAnswer::Active(movers.into_iter().map(active).collect::<Option<_>>()?, stale)

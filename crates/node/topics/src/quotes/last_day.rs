@@ -12,7 +12,7 @@ use super::Quotes;
 
 /// The statistics of a symbol.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct LastDay {
+pub struct SymbolStatistics {
     /// `None` without quotes in this time.
     pub mid: Option<Statistics>,
     /// All trades as one bar. `None` if there were none.
@@ -36,7 +36,7 @@ pub(crate) struct OwnSummary {
     pub(crate) is_doubtful: bool,
 }
 
-impl LastDay {
+impl SymbolStatistics {
     pub fn is_empty(&self) -> bool {
         !self.has_figures() && self.session.is_none()
     }
@@ -76,10 +76,10 @@ impl Quotes {
     }
 
     /// The last 24 hours, the trading day and the session of a symbol that this node owns.
-    pub(crate) fn own_last_day(&self, symbol: &Symbol, now_us: i64) -> LastDay {
+    pub(crate) fn own_last_day(&self, symbol: &Symbol, now_us: i64) -> SymbolStatistics {
         let time = self.sessions.time_of(symbol, now_us);
         let SymbolSummary { days, fields, .. } = self.own_summary(symbol).map(|own| own.summary).unwrap_or_default();
-        LastDay {
+        SymbolStatistics {
             mid: self.statistics.read(symbol, time),
             traded: self.trade_statistics.traded(symbol, time).map(Box::new),
             activity: None,
@@ -91,9 +91,9 @@ impl Quotes {
     }
 
     /// The same with its activity, which would make lists of many symbols slow.
-    pub(crate) fn own_statistics(&self, symbol: &Symbol, now_us: i64) -> LastDay {
+    pub(crate) fn own_statistics(&self, symbol: &Symbol, now_us: i64) -> SymbolStatistics {
         let last_day = self.own_last_day(symbol, now_us);
-        LastDay {
+        SymbolStatistics {
             activity: last_day
                 .mid
                 .and_then(|_| self.statistics.activity(symbol, self.sessions.time_of(symbol, now_us))),

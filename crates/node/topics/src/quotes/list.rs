@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Instant};
 use tickwire_market::{Latest, Moment};
 use tickwire_pubsub::{MemberState, NodeId, requests::NodeAnswer};
 
-use super::{DEADLINE, LastDay, MayRead, Quotes, RETRY_PAUSE, wire::ListQuotes};
+use super::{DEADLINE, MayRead, Quotes, RETRY_PAUSE, SymbolStatistics, wire::ListQuotes};
 
 /// The smallest number of quotes to request from a node, about 10 KiB.
 const PER_NODE_MIN: usize = 32;
@@ -17,7 +17,7 @@ const EDGE_PAGE_MIN: usize = 250;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LatestWithStatistics {
     pub latest: Latest,
-    pub statistics: LastDay,
+    pub statistics: SymbolStatistics,
 }
 
 /// A part of the list of all quotes.
@@ -143,7 +143,7 @@ mod tests {
             age: Duration::ZERO,
             halt: None,
         };
-        LatestWithStatistics { latest, statistics: LastDay::default() }
+        LatestWithStatistics { latest, statistics: SymbolStatistics::default() }
     }
 
     #[test]

@@ -22,7 +22,7 @@ use tickwire_pubsub::{
 };
 
 use super::{
-    LastDay,
+    SymbolStatistics,
     list::LatestWithStatistics,
     refresh::{Refreshed, StreamPosition},
     series_of,
@@ -178,7 +178,7 @@ fn latest_to_wire(LatestWithStatistics { latest, statistics }: &LatestWithStatis
 fn latest_from_wire(latest: pb::server_quotes::Latest) -> Option<LatestWithStatistics> {
     let traded = decode_traded(latest.traded).ok()?.map(Box::new);
     let statistics =
-        LastDay { mid: decode_statistics(latest.statistics).ok()?, traded, ..days_from_wire(latest.days)? };
+        SymbolStatistics { mid: decode_statistics(latest.statistics).ok()?, traded, ..days_from_wire(latest.days)? };
     let state = if latest.stale { State::Stale } else { State::Ok };
     let latest = Latest {
         symbol: Symbol::new(&latest.symbol).ok()?,
@@ -192,7 +192,9 @@ fn latest_from_wire(latest: pb::server_quotes::Latest) -> Option<LatestWithStati
 }
 
 /// The trading days, the named fields, the session and the halt, if there are any.
-pub(crate) fn days_to_wire(LastDay { days, fields, session, halt, .. }: &LastDay) -> Option<pb::ServerDays> {
+pub(crate) fn days_to_wire(
+    SymbolStatistics { days, fields, session, halt, .. }: &SymbolStatistics,
+) -> Option<pb::ServerDays> {
     let session = session.as_ref().map(|SessionState { is_open, next_us, zone }| pb::server_days::Session {
         is_open: *is_open,
         next_us: *next_us,
@@ -206,18 +208,18 @@ pub(crate) fn days_to_wire(LastDay { days, fields, session, halt, .. }: &LastDay
 }
 
 /// Statistics with only these parts. `None` if the message is malformed.
-pub(crate) fn days_from_wire(days: Option<pb::ServerDays>) -> Option<LastDay> {
+pub(crate) fn days_from_wire(days: Option<pb::ServerDays>) -> Option<SymbolStatistics> {
     let pb::ServerDays { mid, traded, session, halt, fields } = days.unwrap_or_default();
     let read = |day: Option<_>| day.map_or(Some(None), |day| day_from_wire(day).map(Some));
     let days = TradingDays { mid: read(mid)?, traded: read(traded)? };
     let state =
         |pb::server_days::Session { is_open, next_us, zone }| SessionState { is_open, next_us, zone: zone.into() };
-    Some(LastDay {
+    Some(SymbolStatistics {
         days: days.newest().map(|_| Box::new(days)),
         fields: NamedFields::from_assignments(fields.iter().map(String::as_str)).ok()?,
         session: session.map(state),
         halt: halt.map(halt_from_wire),
-        ..LastDay::default()
+        ..SymbolStatistics::default()
     })
 }
 

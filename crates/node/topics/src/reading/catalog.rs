@@ -6,7 +6,7 @@ use serde_json::json;
 use tickwire_access::{
     permissions::{Action, Actor, Gate},
     settings::{ActiveSettings, Route, TopicTypePattern},
-    topic_names::{ALL_COPIES, ALL_TICKERS, DEVICE_PREFIX, INTERNAL_PREFIX, OWN_STATE_PREFIX},
+    topic_names::{ALL_COPIES, ALL_TICKERS, CUSTOM_STATE_PREFIX, DEVICE_PREFIX, INTERNAL_PREFIX},
 };
 use tickwire_auth::Principal;
 use tickwire_config::{ChannelKind, topic_words::BOOK_PREFIX};
@@ -22,14 +22,14 @@ use super::{
 #[derive(Debug)]
 pub struct Catalog {
     pub market: Market,
-    pub entries: EntryTopicTypes,
+    pub entries: ChannelTopicTypes,
     /// The topic types that have [patterns](Topic type::patterns) of their own.
     pub named: Vec<Arc<dyn TopicType>>,
 }
 
 /// The topic types that serve the kinds of channel rules (`[[channel]]`).
 #[derive(Debug)]
-pub struct EntryTopicTypes {
+pub struct ChannelTopicTypes {
     pub tickers: Arc<dyn TopicType>,
     pub states: Arc<dyn TopicType>,
     pub rooms: Arc<dyn TopicType>,
@@ -118,12 +118,12 @@ impl Catalog {
 
     /// The same for custom code. It can also read its own topics and states, and market data that no channel rule
     /// offers to clients.
-    pub fn permit_program(&self, settings: &ActiveSettings, name: &str) -> Result<ReadPermit, ReadError> {
+    pub fn permit_custom_code(&self, settings: &ActiveSettings, name: &str) -> Result<ReadPermit, ReadError> {
         let permit = match settings.route_of(name) {
             // The broadcasts of custom channels follow the rules of local rooms.
-            Some(Route::UserCode(_)) => ReadPermit::new(&self.entries.events, name)?,
+            Some(Route::Custom(_)) => ReadPermit::new(&self.entries.events, name)?,
             _ if name.starts_with(TICKER_PREFIX) => ReadPermit::new(&self.entries.tickers, name)?,
-            _ if name.starts_with(OWN_STATE_PREFIX) => ReadPermit::new(&self.entries.states, name)?,
+            _ if name.starts_with(CUSTOM_STATE_PREFIX) => ReadPermit::new(&self.entries.states, name)?,
             Some(Route::TopicType(index)) => ReadPermit::new(&self.named[index], name)?,
             _ => return self.permit(settings, Actor::Server, name),
         };
@@ -153,7 +153,7 @@ impl Catalog {
 
     /// Checks only the permission. Unlike a permit, this also covers documents and custom channels, which have no topic
     /// type.
-    pub fn check_right(
+    pub fn check_permission(
         &self,
         settings: &ActiveSettings,
         route: Route,
@@ -166,7 +166,7 @@ impl Catalog {
             // A list checks each of its symbols.
             Route::Watchlist => Ok(()),
             Route::Occupancy | Route::Internal => Err(ReadError::unmatched(name)),
-            Route::Channel(_) | Route::CoreRoom(_) | Route::UserCode(_) | Route::Operators => {
+            Route::Channel(_) | Route::CoreRoom(_) | Route::Custom(_) | Route::Operators => {
                 check_read(settings, settings.gate_on(Some(route), name), reader, name)
             }
         }
@@ -179,7 +179,7 @@ impl Catalog {
         reader: Actor<'_>,
         name: &str,
     ) -> Result<ReadPermit, ReadError> {
-        if let Route::UserCode(_) | Route::Watchlist = route {
+        if let Route::Custom(_) | Route::Watchlist = route {
             return Err(ReadError::unmatched(name));
         }
         if let Route::TopicType(index) = route {
@@ -187,14 +187,14 @@ impl Catalog {
             check_subject(settings, reader, &subject, name)?;
             return ReadPermit::about(subject, &self.named[index], name);
         }
-        self.check_right(settings, route, reader, name)?;
+        self.check_permission(settings, route, reader, name)?;
         let topic_type =
             self.topic_type_of(settings, route).ok_or_else(|| ReadError::Document { topic: shown(name) })?;
         ReadPermit::new(topic_type, name)
     }
 
     pub(super) fn topic_type_of(&self, settings: &ActiveSettings, route: Route) -> Option<&Arc<dyn TopicType>> {
-        let EntryTopicTypes { tickers, states, rooms, events, occupancy, messages } = &self.entries;
+        let ChannelTopicTypes { tickers, states, rooms, events, occupancy, messages } = &self.entries;
         match route {
             Route::Channel(index) => match settings.channels[index].rule.kind {
                 ChannelKind::Ticker => Some(tickers),
@@ -207,7 +207,7 @@ impl Catalog {
             Route::TopicType(index) => Some(&self.named[index]),
             Route::CoreRoom(_) => Some(rooms),
             Route::Operators => Some(events),
-            Route::UserCode(_) | Route::Watchlist | Route::Occupancy | Route::Internal | Route::NotAtEdge => None,
+            Route::Custom(_) | Route::Watchlist | Route::Occupancy | Route::Internal | Route::NotAtEdge => None,
         }
     }
 }
@@ -216,7 +216,7 @@ impl Catalog {
 #[inline(never)]
 fn check_subject(settings: &ActiveSettings, reader: Actor<'_>, subject: &Subject, name: &str) -> Result<(), ReadError> {
     let check_ticker = |ticker: &str| match settings.channel_of(ticker) {
-        Some(channel) => check_read(settings, settings.entry_gate(channel, ticker), reader, ticker),
+        Some(channel) => check_read(settings, settings.channel_gate(channel, ticker), reader, ticker),
         None => Err(ReadError::unmatched(name)),
     };
     let check_grant = |topic: &str| check_read(settings, settings.topic_type_gate(topic), reader, topic);

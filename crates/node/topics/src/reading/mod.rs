@@ -16,7 +16,7 @@ mod wire;
 
 pub(crate) use self::error::TOPICS_MAX;
 pub use self::{
-    catalog::{Catalog, EntryTopicTypes, ReadPermit},
+    catalog::{Catalog, ChannelTopicTypes, ReadPermit},
     error::{ReadError, TOPICS_COUNTED, refuse},
     params::ReadParams,
     reload::Reload,

@@ -68,7 +68,7 @@ impl Reload<'_> {
     fn keeps(self, reader: Actor<'_>, name: &str, route_in: impl Fn(&ActiveSettings) -> Option<Route>) -> bool {
         let Some((old_route, route)) = route_in(self.before).zip(route_in(self.now)) else { return false };
 
-        self.catalog.check_right(self.now, route, reader, name).is_ok()
+        self.catalog.check_permission(self.now, route, reader, name).is_ok()
             && self.terms(self.before, old_route, name) == self.terms(self.now, route, name)
     }
 
@@ -83,7 +83,7 @@ impl Reload<'_> {
 
         Terms {
             provider,
-            guard: settings.entry_on(route).and_then(|channel| channel.guard.as_ref()),
+            guard: settings.channel_on(route).and_then(|channel| channel.guard.as_ref()),
             delay: self.symbol_in(route, name).and_then(|symbol| settings.delay_of(&symbol)),
         }
     }

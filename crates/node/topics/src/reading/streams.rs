@@ -22,7 +22,7 @@ use tickwire_access::{
     authorizer::GuardedClient,
     gate,
     permissions::Actor,
-    revocations::{RightsEnd, RightsWatch},
+    revocations::{Revocation, RevocationWatch},
     sessions::{SESSION_LIMIT, UserSession},
     settings::{ActiveSettings, SettingsHandle},
 };
@@ -51,7 +51,7 @@ pub enum StreamEnd {
     /// Too many messages that cannot be conflated are waiting for the reader.
     SlowConsumer,
     TokenExpired,
-    Revoked(RightsEnd),
+    Revoked(Revocation),
     /// The user has too many sessions.
     SessionLimit,
     /// The stream has reached `limits.max_connection_age`. The client may reconnect to another node.
@@ -182,7 +182,7 @@ pub struct StreamSubscription {
     transport: &'static str,
     min_interval: Option<Duration>,
     expires_at: Option<Instant>,
-    revocation: Option<RightsWatch>,
+    revocation: Option<RevocationWatch>,
     /// The session of the user, and a future that resolves when the limit on sessions ends it.
     session: Option<(Arc<UserSession>, Pin<Box<WaitForCancellationFutureOwned>>)>,
     retires_at: Option<Instant>,
@@ -271,7 +271,7 @@ impl StreamSubscription {
             transport,
             min_interval,
             expires_at: principal.and_then(gate::expiry),
-            revocation: principal.and_then(|principal| registry.settings.watch_rights(principal)),
+            revocation: principal.and_then(|principal| registry.settings.watch_revocation(principal)),
             retires_at: registry.limiter.retires_at(),
             session: None,
             keep_alive: None,

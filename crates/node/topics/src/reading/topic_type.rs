@@ -46,7 +46,7 @@ pub trait TopicType: fmt::Debug + Send + Sync {
     ///
     /// Otherwise the core cluster opens the topic for the edge node. A conflated message can then overlap the first
     /// value of a reader, so applying a change twice must be harmless.
-    fn has_copies_at_sites(&self) -> bool {
+    fn opens_at_edge_nodes(&self) -> bool {
         false
     }
 

@@ -93,7 +93,7 @@ impl Rows {
     }
 
     /// Answers an edge node, for the whole cluster.
-    pub fn serve_site(self: &Arc<Self>, may_read: MayRead, handlers: &mut Handlers) {
+    pub fn serve_edge_node(self: &Arc<Self>, may_read: MayRead, handlers: &mut Handlers) {
         self.serve(Some(may_read), handlers);
     }
 

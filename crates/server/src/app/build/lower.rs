@@ -238,9 +238,9 @@ fn first_settings(plan: &Plan<'_>, hooks: &Hooks, catalog: &Catalog) -> Settings
     let Plan { config, program, .. } = plan;
     let core_rules = hooks.edge_node.as_ref().map(|edge_node| edge_node.core_rules());
     let auth = settings::new_auth(config, core_rules.as_deref(), plan.development_key, None);
-    let auth = Arc::new(if program.has_own_code() { auth.keeping_claims() } else { auth });
+    let auth = Arc::new(if program.has_custom_code() { auth.keeping_claims() } else { auth });
     let fixed = FixedParts {
-        own_patterns: program.patterns(),
+        custom_patterns: program.patterns(),
         has_connect_hook: !program.connect_hooks.is_empty(),
         topic_types: catalog.patterns(),
         revocations: Arc::default(),

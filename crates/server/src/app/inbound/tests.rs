@@ -47,7 +47,7 @@ use tickwire_storage::{
         imports::wire::{ImportRequest, ReplacePeriods},
         wire::ReadHistory,
     },
-    persistence::wire::{AwaitSaved, ReadBarRows, ShareFolders},
+    persistence::wire::{AwaitSaved, ReadBarRows, ShareDirectories},
 };
 use tickwire_topics::{
     aggregates::wire::ReadDerived,
@@ -476,7 +476,7 @@ fn messages_have_the_bytes_of_the_generated_types() {
             Asked::Singleton(_) => exchange.check::<AskForSingleton>(),
             Asked::Site(_) => exchange.check::<EdgeDeviceRequest>(),
             Asked::Progress(_) => exchange.check::<ReadProgress>(),
-            Asked::Folder(_) => exchange.check::<ShareFolders>(),
+            Asked::Folder(_) => exchange.check::<ShareDirectories>(),
             Asked::ReplacePeriods(_) => exchange.check::<ReplacePeriods>(),
             Asked::Imports(_) => exchange.check::<ImportRequest>(),
             Asked::BarHistory(_) => exchange.check::<ReadHistory>(),

@@ -83,7 +83,7 @@ impl Nodes {
             let file = write(&id.name, &format!("{common}\nauth.key = [{reader}, {admin}, {site}]"));
             core.push(RunningNode::start(file, Some(SimulatedNode::new(&network, &id))).await);
         }
-        eventually("the core has formed", async || core.iter().all(|it| it.node.formation.is_formed())).await;
+        eventually("the core has formed", async || core.iter().all(|it| it.node.formation.is_complete())).await;
         let edge = format!(
             "edge = {{core = ['http://{}'], key_file = {:?}, heartbeat = '15s'}}",
             core[1].addresses.grpc,

@@ -135,7 +135,7 @@ fn environment_variables_support_all_types() {
     assert!(config.runtime.pin);
     let listed = ["EURUSD", "BTCUSDT.P"].map(|text| Symbol::new(text).unwrap());
     assert_eq!(config.market.symbols, Symbols::Listed(listed.into_iter().collect()));
-    assert_eq!(config.auth.anonymous, AnonymousRights { read: false, write: true });
+    assert_eq!(config.auth.anonymous, AnonymousPermissions { read: false, write: true });
     assert_eq!(config.listen.http.to_string(), "[::1]:4000");
     assert_eq!(config.sockets.iter().map(|mount| mount.path.as_str()).collect::<Vec<_>>(), ["/a", "/b"]);
     assert_eq!(config.sockets[0].origins, Origins::List(vec!["https://x.example".parse().unwrap()]));

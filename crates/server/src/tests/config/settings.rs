@@ -5,6 +5,6 @@ use super::*;
 #[test]
 fn defaults_do_not_count_as_set() {
     let own = settings("channel = [{pattern = 'room:*', kind = 'app'}]", &[]);
-    assert_eq!((own.own_channels.len(), own.has_channel_entries, own.is_anonymous_write_set), (1, false, false));
+    assert_eq!((own.custom_channels.len(), own.has_channel_rules, own.is_anonymous_write_set), (1, false, false));
     assert!(settings("auth.anonymous.write = false", &[]).is_anonymous_write_set);
 }

@@ -110,7 +110,7 @@ fn lists_are_read_in_all_usual_spellings() {
         assert_eq!(config.feeds[0].name, "simulated", "{text}");
     }
     let config = load("auth.anonymous.read = false", &[("TICKWIRE_AUTH__ANONYMOUS", "{write: true}")], &[]).unwrap();
-    assert_eq!(config.auth.anonymous, AnonymousRights { read: false, write: true });
+    assert_eq!(config.auth.anonymous, AnonymousPermissions { read: false, write: true });
     // The example in the message is valid.
     let problems = load("", &[], &["feed=simulated"]).unwrap_err();
     let example = problems[0].split('\'').nth(1).unwrap();

@@ -21,7 +21,8 @@ fn bearer(token: &str) -> String {
 /// A token for the user ann, with the topics that she may join.
 fn token(secret: &str, allow: &str) -> String {
     let sets = vec![format!("auth.jwt.hs256_secret={secret}")];
-    let config = Config::load(Sources { sets, ..Sources::default() }).unwrap_or_else(|errors| panic!("{errors}"));
+    let config = Config::load(Sources { sets, ..Sources::default() }, tickwire_server::EXTENSIONS)
+        .unwrap_or_else(|errors| panic!("{errors}"));
     let ttl = Duration::from_secs(3_600);
     let grant = Grant { user: "ann".to_owned(), allow: vec![allow.parse().unwrap()], publish: None, ttl };
     mint(&config.auth.jwt, &grant, unix_now()).unwrap()

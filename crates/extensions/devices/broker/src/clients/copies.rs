@@ -13,7 +13,8 @@ use super::{
     Subscriber,
 };
 use crate::{
-    Broker, BrokerMutation, DropReason, FilterTree, Message, MessageId, SavedRights, SavedSession, Session, message,
+    Broker, BrokerMutation, DropReason, FilterTree, Message, MessageId, SavedPermissions, SavedSession, Session,
+    message,
     session::{Receipt, ReceiptStage},
     wait::Pending,
 };
@@ -23,7 +24,7 @@ use crate::{
 pub(crate) struct SessionCopy {
     pub(crate) id: SessionId,
     pub(crate) lineage: Lineage,
-    pub(crate) permissions: SavedRights,
+    pub(crate) permissions: SavedPermissions,
     pub(crate) subscriptions: Vec<Subscribed>,
     pub(crate) messages: SavedSession,
     pub(crate) receipts: Vec<(u16, Receipt)>,
@@ -87,7 +88,7 @@ impl Broker {
         SessionCopy {
             id: session.id.clone(),
             lineage: state.lineage,
-            permissions: self.host.save_rights(&state.credential),
+            permissions: self.host.save_permissions(&state.credential),
             subscriptions: state.subscriptions.to_subscribed(),
             messages: state.messages.save(),
             receipts: receipts.collect(),
@@ -123,7 +124,7 @@ impl Broker {
         pending: &mut Pending,
     ) -> Result<Arc<ClientSession>, Box<SessionCopy>> {
         loop {
-            let credential = || self.host.restore_rights(&copy.id.owner, copy.permissions.clone());
+            let credential = || self.host.restore_permissions(&copy.id.owner, copy.permissions.clone());
             let Some(session) = self.session_or_insert(&copy.id, credential) else { return Err(copy) };
             let mut tree = self.subscribers.write();
             let mut state = session.state.lock();
@@ -234,7 +235,7 @@ impl Broker {
         state.will.iter_mut().for_each(|will| will.due_at = now.saturating_add(will.due_at));
         state.is_restored = copy.is_restored;
         if state.opening_us.is_none() {
-            state.credential = self.host.restore_rights(&session.id.owner, copy.permissions);
+            state.credential = self.host.restore_permissions(&session.id.owner, copy.permissions);
         }
         self.set_subscriptions(tree, session, state, copy.subscriptions);
         self.inherit(session, state, &copy.former_nodes, copy.is_unread);

@@ -16,7 +16,7 @@ use super::{
     requests::{Claim, Forward},
 };
 use crate::{
-    CommandOutcome, Filter, Message, MessageId, Qos, Queued, Refusal, RetainHandling, SavedRights, SavedSession,
+    CommandOutcome, Filter, Message, MessageId, Qos, Queued, Refusal, RetainHandling, SavedPermissions, SavedSession,
     SessionId, Subscribed, Will,
     broker::millis,
     clients::{FormerNode, LastWill, Lineage, RETURN_TIME_MS, Rank, SessionCopy, WillDoubt},
@@ -362,7 +362,7 @@ fn from_copy(copy: pb::ServerMqttKeep) -> Option<SessionCopy> {
     let doubt = if copy.is_will_doubtful { WillDoubt::Unchecked } else { WillDoubt::None };
     Some(SessionCopy {
         id: SessionId { owner: copy.owner.into(), client_id: copy.client_id.into() },
-        permissions: SavedRights { may_use_devices: copy.may_use_devices, allow: copy.allow },
+        permissions: SavedPermissions { may_use_devices: copy.may_use_devices, allow: copy.allow },
         known: copy.known.iter().map(from_id).collect(),
         expiry: copy.expiry_s,
         expires_in_ms: copy.expires_in_ms,
@@ -443,7 +443,7 @@ fn from_session(session: pb::ServerMqttSession) -> Option<SessionCopy> {
     Some(SessionCopy {
         id: SessionId { owner: "".into(), client_id: "".into() },
         lineage: Lineage { connected_us: session.connected_us, clean_us: session.clean_us, gap_us },
-        permissions: SavedRights::default(),
+        permissions: SavedPermissions::default(),
         subscriptions: session.subscriptions.iter().map(from_subscription).collect::<Option<_>>()?,
         messages,
         receipts: from_receipts(session.receipts)?,

@@ -8,7 +8,7 @@ use tickwire_faults::mutated;
 
 use super::{Origin, Published, Refusal};
 use crate::{
-    Broker, BrokerMutation, DropReason, Filter, Message, Qos, Queued, SavedRights, SessionId, SessionLimits,
+    Broker, BrokerMutation, DropReason, Filter, Message, Qos, Queued, SavedPermissions, SessionId, SessionLimits,
     Subscribed,
     clients::{ClientSession, Phase},
     cluster::{Answer, DirectoryKey, Request},
@@ -131,7 +131,7 @@ impl Broker {
         messages_max: usize,
     ) -> Result<Option<Released>, Refusal> {
         let id = session_of_absent(user);
-        let credential = || self.host.restore_rights(&id.owner, SavedRights::default());
+        let credential = || self.host.restore_permissions(&id.owner, SavedPermissions::default());
         let session = self.session_or_insert(&id, credential).ok_or(Refusal::NoRoom)?;
         let mut pending = Pending::new(true);
         let mut state = session.state.lock();
@@ -193,7 +193,7 @@ impl Broker {
 
     async fn take_kept_for(self: &Arc<Self>, user: &str, selects: impl Fn(&str) -> bool) -> Vec<Arc<Message>> {
         let id = session_of_absent(user);
-        let credential = self.host.restore_rights(&id.owner, SavedRights::default());
+        let credential = self.host.restore_permissions(&id.owner, SavedPermissions::default());
         let Ok(opening) = self.open(&id, credential).await else { return Vec::new() };
         let session = &opening.session;
         if self.cluster.is_some() {

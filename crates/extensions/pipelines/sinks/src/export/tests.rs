@@ -16,7 +16,7 @@ fn record(directory: &Path, ticks: Vec<Tick>) {
 }
 
 fn open(directory: &Path) -> Result<Export, ExportError> {
-    Export::open(LogFolder::open(&directory.join("log")).unwrap(), &directory.join("out"))
+    Export::open(LogDirectory::open(&directory.join("log")).unwrap(), &directory.join("out"))
 }
 
 /// The day, the first position and the rows of each new file.

@@ -12,13 +12,13 @@ use super::{LogError, LogId, LogReader, LogStatus, Position, Unreadable};
 
 /// The ticks that a log had synced at one moment. Reading them neither changes nor locks the log.
 #[derive(Debug, Clone)]
-pub struct LogFolder {
+pub struct LogDirectory {
     path: PathBuf,
     id: LogId,
     positions: Range<Position>,
 }
 
-impl LogFolder {
+impl LogDirectory {
     /// Opens the directory of a log, or one of its segments.
     ///
     /// # Errors

@@ -69,9 +69,9 @@ fn close_syncs_the_rest_and_frees_the_directory() {
     assert_eq!((second.id(), second.end(), second.recorded()), (first.id(), 3, 3));
     second.record(quotes(3..5));
     drop(second);
-    let closed = LogFolder::open(directory.path()).unwrap();
+    let closed = LogDirectory::open(directory.path()).unwrap();
     assert_eq!(read_all(closed.reader(0)), (quotes(0..5), Vec::new()));
-    assert_eq!(LogFolder::open(&directory.path().join("00000000000000000000.ticks")).unwrap().positions(), 0..3);
+    assert_eq!(LogDirectory::open(&directory.path().join("00000000000000000000.ticks")).unwrap().positions(), 0..3);
 }
 
 #[tokio::test]

@@ -3,7 +3,7 @@
 
 use std::{collections::HashMap, time::Duration};
 
-use tickwire_access::{admission::LimitExceeded, gate, gate::Denied, revocations::RightsEnd};
+use tickwire_access::{admission::LimitExceeded, gate, gate::Denied, revocations::Revocation};
 use tickwire_auth::AuthError;
 use tickwire_market::{LatestError, SymbolError, decode::BodyError};
 use tickwire_runtime::telemetry;
@@ -246,13 +246,13 @@ impl From<StreamEnd> for GrpcError {
                 ended.as_str(),
                 "slow_consumer: the client reads too slowly; its queue of messages that cannot be merged is full",
             ),
-            StreamEnd::TokenExpired | StreamEnd::Revoked(RightsEnd::TokenOutdated) => {
+            StreamEnd::TokenExpired | StreamEnd::Revoked(Revocation::TokenOutdated) => {
                 Self::new(Code::Unauthenticated, ended.as_str(), "token_expired: get a new token and call again")
             }
-            StreamEnd::Revoked(RightsEnd::Disconnected) => {
+            StreamEnd::Revoked(Revocation::Disconnected) => {
                 Self::new(Code::Unavailable, ended.as_str(), "disconnected: an operator has ended the call").retryable()
             }
-            StreamEnd::Revoked(RightsEnd::KeyWithdrawn) => Self::new(
+            StreamEnd::Revoked(Revocation::KeyRevoked) => Self::new(
                 Code::Unauthenticated,
                 ended.as_str(),
                 "key_withdrawn: the API key was removed or has fewer rights",

@@ -19,7 +19,7 @@ use futures_util::{
 };
 use http::HeaderMap;
 use metrics::counter;
-use tickwire_access::{gate, revocations::RightsWatch};
+use tickwire_access::{gate, revocations::RevocationWatch};
 use tickwire_auth::{Identity, Principal};
 use tickwire_market::{Batch, IngestReport, Rejected};
 use tickwire_proto::v1 as pb;
@@ -128,7 +128,7 @@ impl Batches {
             state.lifecycle.frontend.cancelled().clone(),
             gate::expiry(&principal),
             expired,
-            state.settings.watch_rights(&principal),
+            state.settings.watch_revocation(&principal),
             call.clone(),
         ));
 
@@ -242,7 +242,7 @@ async fn ended(
     cancelled: CancellationToken,
     expires_at: Option<Instant>,
     reason: &'static str,
-    revocation: Option<RightsWatch>,
+    revocation: Option<RevocationWatch>,
     call: Call,
 ) -> GrpcError {
     let expired = async {

@@ -17,7 +17,7 @@ use tickwire_topics::{
     reading::{Form, ReadError, ReadParams},
 };
 
-use super::{Client, PathText, not_at_edge, quotes::json_answer, symbol, topics::refusal, trades::not_read};
+use super::{Client, PathText, not_at_edge, quotes::json_response, symbol, topics::refusal, trades::not_read};
 use crate::{Node, protocols::problem::HttpProblem};
 
 /// The most levels on each side of a book in a response, which then has about 300 KB.
@@ -50,7 +50,7 @@ pub(super) async fn read(
         true => read_at_edge(&state, reader, ViewName { symbol, shape }).await?,
         false => state.market.read_book(symbol.clone(), shape).await.map_err(|error| not_read(&symbol, error))?,
     };
-    Ok(json_answer(view))
+    Ok(json_response(view))
 }
 
 /// An edge node cannot ask the owner for any view, so it reads the book's topic from the core cluster.

@@ -10,7 +10,7 @@ use serde::Deserialize;
 use serde_json::json;
 use tickwire_market::{BarCalendar, Moment, PriceRange, bars::Interval, calendar::MarketHours};
 
-use super::{PathText, Writer, quotes::json_answer, symbol};
+use super::{PathText, Writer, quotes::json_response, symbol};
 use crate::{Node, protocols::problem::HttpProblem};
 
 /// The number of days in a response.
@@ -37,7 +37,7 @@ pub(super) async fn read(
     let settings = state.settings.load();
     let sessions = settings.config.bars.hours(&symbol).map(|hours| sessions(&hours, from));
     let listed = settings.instruments.get(&symbol).is_some();
-    Ok(json_answer(json!({"listed": listed, "sessions": sessions}).to_string()))
+    Ok(json_response(json!({"listed": listed, "sessions": sessions}).to_string()))
 }
 
 /// The start, the end and the trading day of each session.

@@ -14,7 +14,7 @@ use axum::{
 use serde::{Deserialize, Serialize};
 use tickwire_market::{Contract, Expiry, Instrument, Moment};
 
-use super::{Client, quotes::json_answer};
+use super::{Client, quotes::json_response};
 use crate::{Node, protocols::problem::HttpProblem};
 
 /// Several times the largest listed chain, and about 15 MB.
@@ -80,7 +80,7 @@ pub(super) async fn read(
         .sort_unstable_by(|one, other| one.contract.chain_order(other.contract).then(one.symbol.cmp(other.symbol)));
 
     let json = serde_json::to_vec(&Chain { contracts, expiries }).expect("all keys are strings");
-    Ok(json_answer(json))
+    Ok(json_response(json))
 }
 
 fn read_expiry(text: &str) -> Result<Expiry, HttpProblem> {

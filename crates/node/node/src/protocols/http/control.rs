@@ -17,7 +17,7 @@ use tickwire_topics::quotes::Refreshed;
 
 use super::{
     PathText, Writer, body,
-    quotes::{json_answer, unknown_symbol},
+    quotes::{json_response, unknown_symbol},
     symbol,
 };
 use crate::{Node, protocols::problem::HttpProblem};
@@ -58,7 +58,7 @@ pub(super) async fn disconnect(
     let answers = state.disconnects.close_everywhere(clients, DEADLINE).await;
     let nodes: Vec<_> =
         answers.iter().map(|answer| json!({"node": answer.node.name, "result": result(answer)})).collect();
-    Ok((StatusCode::ACCEPTED, json_answer(json!({"nodes": nodes}).to_string())).into_response())
+    Ok((StatusCode::ACCEPTED, json_response(json!({"nodes": nodes}).to_string())).into_response())
 }
 
 /// The result of a request on one node, as a stable code.
@@ -81,7 +81,7 @@ pub(super) async fn refresh(
     let symbol = symbol(text)?;
     let answers = state.quotes.refresh_everywhere(&symbol, DEADLINE).await;
     let nodes: Vec<_> = answers.iter().map(refreshed).collect();
-    Ok(json_answer(json!({"symbol": symbol.as_str(), "nodes": nodes}).to_string()))
+    Ok(json_response(json!({"symbol": symbol.as_str(), "nodes": nodes}).to_string()))
 }
 
 /// `DELETE /v1/quotes/{symbol}`: removes a symbol from all nodes and their stores. Its next quote brings it back.
@@ -107,7 +107,7 @@ pub(super) async fn remove(
     }
     let nodes: Vec<_> =
         answers.iter().map(|answer| json!({"node": answer.node.name, "result": result(answer)})).collect();
-    Ok(json_answer(json!({"symbol": symbol.as_str(), "nodes": nodes}).to_string()))
+    Ok(json_response(json!({"symbol": symbol.as_str(), "nodes": nodes}).to_string()))
 }
 
 fn refreshed(answer: &NodeAnswer<Refreshed>) -> serde_json::Value {

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use tickwire_channels::{handshake::Params, json::canonical};
 use tickwire_pubsub::{Broadcast, Payload, Topic};
 
-use super::{Writer, body, quotes::json_answer};
+use super::{Writer, body, quotes::json_response};
 use crate::{
     Node,
     protocols::{phoenix::demo, problem, problem::HttpProblem},
@@ -102,5 +102,5 @@ fn broadcast(state: &Node, params: &Params, payload: Payload) -> Result<Response
 }
 
 fn done() -> Response {
-    json_answer(Bytes::from_static(br#"{"status":"ok"}"#))
+    json_response(Bytes::from_static(br#"{"status":"ok"}"#))
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::{extract::State, response::Response};
 use serde_json::json;
 
-use super::{Writer, quotes::json_answer};
+use super::{Writer, quotes::json_response};
 use crate::{Node, protocols::problem::HttpProblem};
 
 pub(super) async fn read(State(state): State<Arc<Node>>, writer: Writer) -> Result<Response, HttpProblem> {
@@ -15,5 +15,5 @@ pub(super) async fn read(State(state): State<Arc<Node>>, writer: Writer) -> Resu
 
     let names = state.market.field_names();
     let signed: Vec<_> = names.signed().patterns().iter().map(ToString::to_string).collect();
-    Ok(json_answer(json!({"fields": Vec::from_iter(names.all()), "signed": signed}).to_string()))
+    Ok(json_response(json!({"fields": Vec::from_iter(names.all()), "signed": signed}).to_string()))
 }

@@ -23,7 +23,7 @@ use tickwire_topics::quotes::SeriesName;
 use super::{
     PathText, Writer, body,
     calendar::SymbolCalendar,
-    quotes::json_answer,
+    quotes::json_response,
     symbol,
     times::{TimeParams, bar_range},
 };
@@ -116,7 +116,7 @@ pub(super) async fn write(
     if !only_checks {
         tracing::info!(by = ?writer.principal.identity(), %answer, "imported bars");
     }
-    Ok(json_answer(answer.to_string()))
+    Ok(json_response(answer.to_string()))
 }
 
 async fn import(state: &Node, symbol: &Symbol, table: CheckedTable, only_checks: bool) -> Result<Value, ImportError> {

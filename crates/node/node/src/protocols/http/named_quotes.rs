@@ -12,7 +12,7 @@ use tickwire_topics::{aggregates::payload, reading::Version};
 
 use super::{
     listed_names,
-    quotes::{json_answer, write_quote},
+    quotes::{json_response, write_quote},
 };
 use crate::{Node, protocols::problem::HttpProblem};
 
@@ -64,7 +64,7 @@ impl<'a> NamedQuotes<'a> {
 
     pub(super) fn finish(mut self) -> Response {
         self.json.push(b'}');
-        json_answer(self.json)
+        json_response(self.json)
     }
 }
 

@@ -16,7 +16,7 @@ use tickwire_auth::Principal;
 use tickwire_presence::{Count, Roster};
 use tickwire_pubsub::Topic;
 
-use super::{Client, PathText, limit, quotes::json_answer};
+use super::{Client, PathText, limit, quotes::json_response};
 use crate::{
     Node,
     protocols::{phoenix::demo, problem::HttpProblem},
@@ -57,9 +57,9 @@ pub(super) async fn read(
     let limit = limit(params.limit, LIMIT, LIMIT_MAX)?;
     if params.count.is_some() {
         let Count { keys, entries } = state.presence.count(&topic);
-        return Ok(json_answer(json!({"topic": text, "count": keys, "connections": entries}).to_string()));
+        return Ok(json_response(json!({"topic": text, "count": keys, "connections": entries}).to_string()));
     }
-    Ok(json_answer(page(&state.presence.roster(&topic), text, params.after.as_deref(), limit)))
+    Ok(json_response(page(&state.presence.roster(&topic), text, params.after.as_deref(), limit)))
 }
 
 /// Checks that a client may see the users on a topic. The rule is the same as for joining the topic.

@@ -21,7 +21,7 @@ use tickwire_market::{
 use tickwire_pubsub::{NodeId, json::append_members};
 use tickwire_topics::{
     aggregates::payload,
-    quotes::{LastDay, QuotesPage},
+    quotes::{QuotesPage, SymbolStatistics},
     reading::with_delay,
 };
 
@@ -52,7 +52,7 @@ pub(super) async fn publish(
 ) -> Result<Response, HttpProblem> {
     let (Parts { headers, uri, .. }, body) = request.into_parts();
     let body = body::read(&headers, body, state.settings.load().config.limits.body_bytes);
-    let mut response = json_answer(ingest(&state, &writer.principal, &headers, Some(&uri), body).await?);
+    let mut response = json_response(ingest(&state, &writer.principal, &headers, Some(&uri), body).await?);
     *response.status_mut() = StatusCode::ACCEPTED;
     Ok(response)
 }
@@ -170,11 +170,11 @@ pub(super) async fn list(
     };
     let first = listing.next_chunk().await.unwrap_or_default();
     if listing.left == 0 {
-        return Ok(json_answer(first));
+        return Ok(json_response(first));
     }
     let first = stream::iter([Ok::<_, Infallible>(first)]);
     let rest = stream::unfold(listing, async |mut listing| Some((Ok(listing.next_chunk().await?), listing)));
-    Ok(json_answer(Body::from_stream(first.chain(rest))))
+    Ok(json_response(Body::from_stream(first.chain(rest))))
 }
 
 /// A list that is sent in chunks as the client reads them, so that a slow client needs little memory.
@@ -267,10 +267,10 @@ pub(super) async fn one(
     let statistics = state.derived_source.statistics_of(&symbol).map(Ok);
     match future::try_join(latest, statistics).await {
         Ok((latest, statistics)) => {
-            let statistics = LastDay { halt: latest.halt.clone(), ..statistics };
+            let statistics = SymbolStatistics { halt: latest.halt.clone(), ..statistics };
             let mut out = Vec::new();
             write_quote(&mut out, &latest, &statistics, &state.settings.load());
-            Ok(json_answer(out))
+            Ok(json_response(out))
         }
         Err(LatestError::UnknownSymbol) => Err(unknown_symbol(&symbol)),
         Err(error @ LatestError::OwnerUnreachable) => Err(owner_unreachable(&error)),
@@ -278,7 +278,12 @@ pub(super) async fn one(
 }
 
 /// Writes a quote with its last 24 hours and its instrument, if these are known.
-pub(super) fn write_quote(out: &mut Vec<u8>, latest: &Latest, statistics: &LastDay, settings: &ActiveSettings) {
+pub(super) fn write_quote(
+    out: &mut Vec<u8>,
+    latest: &Latest,
+    statistics: &SymbolStatistics,
+    settings: &ActiveSettings,
+) {
     let mut quote =
         with_delay(add_halt(latest.to_json(), statistics.halt.as_deref()), settings.delay_of(&latest.symbol));
     if let Some(instrument) = settings.instruments.get(&latest.symbol) {
@@ -311,7 +316,7 @@ pub(super) fn owner_unreachable(error: &dyn std::error::Error) -> HttpProblem {
 }
 
 /// A JSON response that must not be cached.
-pub fn json_answer(body: impl Into<Body>) -> Response {
+pub fn json_response(body: impl Into<Body>) -> Response {
     let mut response = Response::new(body.into());
     response.headers_mut().insert(header::CONTENT_TYPE, const { HeaderValue::from_static("application/json") });
     response.headers_mut().insert(header::CACHE_CONTROL, const { HeaderValue::from_static("no-store") });

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use serde::Deserialize;
 use tickwire_topics::reading::{Form, ReadError};
 
-use super::{Client, PathText, quotes::json_answer, versions};
+use super::{Client, PathText, quotes::json_response, versions};
 use crate::{
     Node,
     protocols::{problem, problem::HttpProblem},
@@ -48,7 +48,7 @@ pub(super) async fn read(
     let params = permit.params_with(limit.map(|limit| limit as u64)).map_err(invalid)?;
     settings.pass_guard(&principal, address, name).await?;
     let reply = permit.read(&settings, Form::Reply, params).await.map_err(refusal)?.first;
-    Ok(json_answer(reply.unwrap_or(Bytes::from_static(b"{}"))))
+    Ok(json_response(reply.unwrap_or(Bytes::from_static(b"{}"))))
 }
 
 /// Reads and broadcasts share one route, because a topic can contain slashes.

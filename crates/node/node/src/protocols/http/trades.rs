@@ -15,7 +15,7 @@ use tickwire_topics::{reading::with_delay, trades::SNAPSHOT_TRADES};
 
 use super::{
     Client, PathText, limit,
-    quotes::{json_answer, owner_unreachable},
+    quotes::{json_response, owner_unreachable},
     ranges::{NEXT, TextFormat, csv_response, page_members, set_header, wants_csv},
     symbol,
     times::{TimeParams, TimeRange, trade_range},
@@ -59,7 +59,7 @@ pub(super) async fn read(
     let delay = state.settings.load().delay_of(&symbol);
     if !is_range {
         let page = state.market.trades(symbol.clone(), since, limit).await.map_err(refused)?;
-        return Ok(json_answer(with_delay(page.to_json(), delay)));
+        return Ok(json_response(with_delay(page.to_json(), delay)));
     }
     let times = TimeParams { from: params.from.as_deref(), to: params.to.as_deref() };
     let TimeRange { from, to } = trade_range(times, state.settings.load().config.bars.hours(&symbol).as_deref())?;
@@ -69,7 +69,7 @@ pub(super) async fn read(
     let next = range.next_before().map(|seq| seq.to_string());
     let mut response = match is_csv {
         true => csv_response(&format!("{symbol}_trades"), range.to_csv()),
-        false => json_answer(with_delay(range_json(&range, next.as_deref()).into(), delay)),
+        false => json_response(with_delay(range_json(&range, next.as_deref()).into(), delay)),
     };
     set_header(&mut response, NEXT, next.as_deref());
     set_header(&mut response, DELAY, delay.map(|delay| delay.to_string()).as_deref());

@@ -29,7 +29,7 @@ pub(super) use self::{
     quotes::quotes,
     symbols::{search, symbol},
 };
-use super::{Client, PathText, quotes::json_answer, recorded};
+use super::{Client, PathText, quotes::json_response, recorded};
 use crate::{
     Node,
     protocols::problem::{HttpProblem, not_found},
@@ -118,7 +118,7 @@ pub(super) async fn config(State(state): State<Arc<Node>>, client: Result<Client
         "exchanges": choices(|instrument| &instrument.exchange),
         "symbols_types": choices(|instrument| &instrument.kind),
     });
-    json_answer(body.to_string())
+    json_response(body.to_string())
 }
 
 /// `GET /udf/time`: the time of the server in seconds.

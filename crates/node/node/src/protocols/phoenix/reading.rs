@@ -59,7 +59,9 @@ impl TopicTypeKind {
 
     fn check(&self, request: &JoinRequest) -> Result<(), Refusal> {
         let client = self.client_of(request)?;
-        self.catalog.check_right(&self.settings, self.route, Actor::Client(&client), &request.topic).map_err(refusal)
+        self.catalog
+            .check_permission(&self.settings, self.route, Actor::Client(&client), &request.topic)
+            .map_err(refusal)
     }
 
     fn open(&self, request: &JoinRequest) -> Result<Joining, Refusal> {

@@ -71,7 +71,7 @@ impl Renewer {
 
     fn covers(&self, principal: &Principal, topic: &Topic) -> bool {
         let has_permission =
-            |route| self.catalog.check_right(&self.settings, route, Actor::Client(principal), topic).is_ok();
+            |route| self.catalog.check_permission(&self.settings, route, Actor::Client(principal), topic).is_ok();
         self.exempt.find(topic).is_some() || self.settings.route_of(topic).is_some_and(has_permission)
     }
 
@@ -126,7 +126,9 @@ impl Renewer {
                 context.defer(async move {
                     let settings = &renewer.settings;
                     let identified = async {
-                        settings.apply_rights(settings.auth.identify_token(&token).await?, Some(socket.peer.ip())).await
+                        settings
+                            .apply_permissions(settings.auth.identify_token(&token).await?, Some(socket.peer.ip()))
+                            .await
                     };
                     let taken = match identified.await {
                         Err(error) => Err(error.into()),

@@ -124,7 +124,7 @@ impl BarArchive {
     async fn answer(self: Arc<Self>, request: ImportRequest) -> Result<ImportAnswer, ImportError> {
         let mut answer = ImportAnswer::default();
         match request {
-            ImportRequest::List { .. } if self.persistence.has_folder() && !self.persistence.is_loaded() => {
+            ImportRequest::List { .. } if self.persistence.has_data_directory() && !self.persistence.is_loaded() => {
                 return Err(ImportError::Unavailable("the store is not loaded yet".to_owned()));
             }
             ImportRequest::List { after } => {

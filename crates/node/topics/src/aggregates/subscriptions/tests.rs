@@ -104,7 +104,7 @@ fn statistics_are_read_once_per_second_and_sent_after_changes() {
     let (topic, source) = (Topic::new("stats:A").unwrap(), DerivedTopic::Statistics { symbol: "A".parse().unwrap() });
     let mut joined = subscriptions.join(&topic, &source, 1, now).unwrap();
     let read = only(subscriptions.reads_for_joins());
-    subscriptions.answer(read, Some(DerivedAnswer::Statistics(LastDay::default())), now);
+    subscriptions.answer(read, Some(DerivedAnswer::Statistics(SymbolStatistics::default())), now);
     assert_eq!(joined.try_recv().unwrap().unwrap().reply, r#"{"updates":0}"#);
     let price = Decimal::from_parts(5, 0).unwrap();
     let known = Statistics { open: price, high: price, low: price, close: price, updates: 1, gap: false };
@@ -112,7 +112,14 @@ fn statistics_are_read_once_per_second_and_sent_after_changes() {
     for _ in 0..3 * SLOW {
         for read in subscriptions.reads_for_tick() {
             events += subscriptions
-                .answer(read, Some(DerivedAnswer::Statistics(LastDay { mid: Some(known), ..LastDay::default() })), now)
+                .answer(
+                    read,
+                    Some(DerivedAnswer::Statistics(SymbolStatistics {
+                        mid: Some(known),
+                        ..SymbolStatistics::default()
+                    })),
+                    now,
+                )
                 .len();
             events += 10;
         }
@@ -124,7 +131,7 @@ fn statistics_are_read_once_per_second_and_sent_after_changes() {
 fn unanswered_read_of_statistics_is_repeated_at_the_next_tick() {
     let (mut subscriptions, now) = (Subscriptions::new(Epoch::default()), Instant::now());
     let (topic, source) = (Topic::new("stats:A").unwrap(), DerivedTopic::Statistics { symbol: "A".parse().unwrap() });
-    let answer = || Some(DerivedAnswer::Statistics(LastDay::default()));
+    let answer = || Some(DerivedAnswer::Statistics(SymbolStatistics::default()));
     let _joined = subscriptions.join(&topic, &source, 1, now).unwrap();
     let read = only(subscriptions.reads_for_joins());
     subscriptions.answer(read, answer(), now);
@@ -142,7 +149,7 @@ fn known_statistics_name_the_nodes_that_are_absent_after_the_join() {
     let (topic, source) = (Topic::new("stats:A").unwrap(), DerivedTopic::Statistics { symbol: "A".parse().unwrap() });
     let _first = subscriptions.join(&topic, &source, 1, now).unwrap();
     let read = only(subscriptions.reads_for_joins());
-    subscriptions.answer(read, Some(DerivedAnswer::Statistics(LastDay::default())), now);
+    subscriptions.answer(read, Some(DerivedAnswer::Statistics(SymbolStatistics::default())), now);
     let mut second = subscriptions.join(&topic, &source, 1, now).unwrap();
     subscriptions.set_missing(vec!["core".to_owned()]);
     assert!(subscriptions.reads_for_joins().is_empty());

@@ -21,7 +21,7 @@ use tokio::sync::SemaphorePermit;
 use super::{
     super::{
         large_body::LargeBody,
-        quotes::json_answer,
+        quotes::json_response,
         ranges::{NEXT, TextFormat, csv_response, page_members, prefers, set_header, wants_csv},
     },
     invalid,
@@ -67,7 +67,7 @@ impl BarsPage {
         let next = self.history.bars.iter().next().filter(|_| self.has_more).map(|first| first.start.to_string());
         let missing = self.history.missing.iter().map(String::as_str).collect::<Vec<_>>().join(",");
         let mut response = match format {
-            BarsFormat::Json => json_answer(with_delay(self.json(next.as_deref()).into(), self.delay)),
+            BarsFormat::Json => json_response(with_delay(self.json(next.as_deref()).into(), self.delay)),
             BarsFormat::Csv => {
                 let table = Table { text: self.csv().map_err(|_| HttpProblem::internal())?, _permit: permit };
                 csv_response(&format!("{}_{}", self.symbol, self.interval.name()), Bytes::from_owner(table))

@@ -23,7 +23,7 @@ use super::{
     super::{
         Client,
         bars::{adjust, check_room, needs_splits, read_history},
-        quotes::{json_answer, owner_unreachable, unknown_symbol},
+        quotes::{json_response, owner_unreachable, unknown_symbol},
     },
     Adjusted, UdfError, invalid, params, required, resolution, series,
 };
@@ -76,22 +76,22 @@ pub(in super::super) async fn history(
     if bars.len() > BARS_MAX {
         let mut body = Vec::new();
         append_members(&mut body, &columns(&bars[1..]), |out| out.extend_from_slice(b"\"more\":true"));
-        return Ok(json_answer(with_delay(body.into(), delay)));
+        return Ok(json_response(with_delay(body.into(), delay)));
     }
     if !bars.is_empty() {
-        return Ok(json_answer(with_delay(columns(&bars).into(), delay)));
+        return Ok(json_response(with_delay(columns(&bars).into(), delay)));
     }
     // The library continues with the time of the newest bar before the range.
     if let Some(from) = query.from {
         let before = read(&state, &symbol, BarsQuery { from: None, to: Some(from), limit: 1, ..query }, price).await?;
         if let Some(bar) = before.bars.iter().next_back() {
-            return Ok(json_answer(json!({"s": "no_data", "nextTime": bar.start / MICROS}).to_string()));
+            return Ok(json_response(json!({"s": "no_data", "nextTime": bar.start / MICROS}).to_string()));
         }
     }
     let is_known = history.day.is_some() || state.settings.load().instruments.get(&symbol).is_some();
     match state.market.latest(&symbol).wait().await {
         Err(LatestError::UnknownSymbol) if !is_known => Err(unknown_symbol(&symbol).into()),
-        _ => Ok(json_answer(json!({"s": "no_data"}).to_string())),
+        _ => Ok(json_response(json!({"s": "no_data"}).to_string())),
     }
 }
 

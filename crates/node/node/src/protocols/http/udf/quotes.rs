@@ -16,14 +16,14 @@ use tickwire_market::{
     statistics::Statistics,
 };
 use tickwire_topics::{
-    quotes::{LastDay, Prices},
+    quotes::{Prices, SymbolStatistics},
     reading::Version,
 };
 
 use super::{
     super::{
         Client, listed_names,
-        quotes::{json_answer, owner_unreachable, unknown_symbol},
+        quotes::{json_response, owner_unreachable, unknown_symbol},
         recorded::NoPrices,
     },
     UdfError, invalid, params, required, series,
@@ -62,7 +62,7 @@ pub(in super::super) async fn quotes(
     let reads: Vec<_> = names.into_iter().map(|name| entry(&state, &principal, name, version)).collect();
     let entries: Vec<_> = stream::iter(reads).buffered(AT_ONCE).collect().await;
 
-    let mut response = json_answer(json!({"s": "ok", "d": entries}).to_string());
+    let mut response = json_response(json!({"s": "ok", "d": entries}).to_string());
     if entries.iter().all(|entry| entry["s"] == "error") {
         response.extensions_mut().insert(NoPrices);
     }
@@ -121,7 +121,7 @@ fn names(symbol: &Symbol, instrument: Option<&Instrument>) -> [(String, Value); 
 /// without a mid price shows its last trade.
 fn values(
     prices: Prices,
-    statistics: &LastDay,
+    statistics: &SymbolStatistics,
     series: Option<BarPrice>,
     instrument: Option<&Instrument>,
 ) -> Map<String, Value> {
@@ -192,7 +192,7 @@ mod tests {
     #[test]
     fn price_is_the_mid_price_if_there_is_one() {
         let price = |text: &str| text.parse().ok();
-        let shown = |prices| values(prices, &LastDay::default(), None, None).remove("lp");
+        let shown = |prices| values(prices, &SymbolStatistics::default(), None, None).remove("lp");
         let quote = Prices { bid: price("1.0"), ask: price("1.1"), last: price("1.2") };
         assert_eq!(shown(quote), Some(json!(1.05)));
         assert_eq!(shown(Prices { ask: None, ..quote }), Some(json!(1.2)));

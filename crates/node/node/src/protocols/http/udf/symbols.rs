@@ -21,7 +21,7 @@ use super::{
         Client,
         bars::read_history,
         limit,
-        quotes::{json_answer, owner_unreachable, unknown_symbol},
+        quotes::{json_response, owner_unreachable, unknown_symbol},
         search::{Search, unquoted_symbols},
     },
     UdfError, params, required, resolution,
@@ -136,7 +136,7 @@ pub(in super::super) async fn symbol(
     if let Some(hours) = &hours {
         session::describe(hours, Moment::now().unix_us, &mut body);
     }
-    Ok(json_answer(body.to_string()))
+    Ok(json_response(body.to_string()))
 }
 
 /// The series whose chart has both the imported bars and the live bars, if only one has them.
@@ -270,7 +270,7 @@ pub(in super::super) async fn search(
         result(original.unwrap_or(symbol.as_str()), instruments.get(symbol))
     };
     let results: Vec<_> = found.iter().map(result).collect();
-    Ok(json_answer(Value::Array(results).to_string()))
+    Ok(json_response(Value::Array(results).to_string()))
 }
 
 fn result(name: &str, instrument: Option<&Instrument>) -> Value {

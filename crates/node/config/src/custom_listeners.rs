@@ -4,13 +4,13 @@ use std::net::SocketAddr;
 
 /// An entry of `listen.app` or `listen.app_tls`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct OwnAddress {
+pub struct ListenerAddress {
     pub name: String,
     pub address: SocketAddr,
     pub has_tls: bool,
 }
 
-impl OwnAddress {
+impl ListenerAddress {
     /// The key of its setting.
     pub fn key(&self) -> String {
         format!("listen.{}.{}", table(self.has_tls), self.name)
