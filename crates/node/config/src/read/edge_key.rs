@@ -30,4 +30,3 @@ pub(super) fn edge_key(s: &Section<'_>) -> EdgeKey {
     }
     EdgeKey { allow: allow.into(), publish: publish.into(), devices: devices.into() }
 }
-
