@@ -6,11 +6,13 @@
 //!
 //! # How it starts
 //!
-//! 1. `tickwire::App` collects the user's functions in a [`Program`], with their types erased. 2. The node binds the
-//! custom listeners ([`bind_listeners`]), and gives the market a [`QuoteTap`] for each quote function. 3.
-//! [`CustomCode`] starts the threads on which the functions run, so that they cannot delay quotes. A node whose program
-//! adds nothing has no `CustomCode`. 4. [`register`] plugs it into the node. `lifecycle` then creates the application
-//! value, starts the tasks, and finally drains them.
+//! 1. `tickwire::App` collects the user's functions in a [`Program`], with their types erased.
+//! 2. The node binds the custom listeners ([`bind_listeners`]), and gives the market a [`QuoteTap`] for each quote
+//!    function.
+//! 3. [`CustomCode`] starts the threads on which the functions run, so that they cannot delay quotes. A node whose
+//!    program adds nothing has no `CustomCode`.
+//! 4. [`register`] plugs it into the node. `lifecycle` then creates the application value, starts the tasks, and
+//!    finally drains them.
 //!
 //! # Where to look
 //!
