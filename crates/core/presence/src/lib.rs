@@ -45,4 +45,3 @@ pub use session_limit::{
     SessionMutation, SessionQuery, UserConnection,
 };
 pub use tracker::{Presence, PresenceConfig, PresenceGuard, filter_occupancy};
-

@@ -13,4 +13,3 @@ pub use pause::PauseDetector;
 pub use rate_limit::RateLimit;
 pub use throttle::{Throttle, ThrottleByCode};
 pub use units::{is_ambiguous_size, parse_duration, parse_size, show_duration, show_size};
-

@@ -27,4 +27,3 @@ pub use recent::ChangeId;
 pub use record::{Content, Field, Json, Record, Version};
 pub use records::{Records, RecordsPart, Refusal};
 pub use schedule::EventSchedule;
-
