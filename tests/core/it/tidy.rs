@@ -78,7 +78,7 @@ fn releases_contain_no_faults() {
 #[test]
 fn frameworks_are_used_only_in_allowed_crates() {
     let allowed_crates: [(&str, &[&str]); 8] = [
-        ("axum", &["node", "server"]),
+        ("axum", &["access", "node", "server"]),
         ("mio", &["workers", "channels", "bench", "node"]),
         ("clap", &["cli", "commands", "tickwire"]),
         (
@@ -195,7 +195,8 @@ fn documented_metrics_match_emitted_metrics() {
     let mut emitted = BTreeSet::new();
     for krate in crates() {
         let sources = files(&CRATES[&krate].join("src"), ".rs");
-        for path in sources.into_iter().filter(|path| !path.parent().unwrap().ends_with("tests")) {
+        let is_test = |path: &Path| path.strip_prefix(&CRATES[&krate]).unwrap().iter().any(|part| part == "tests");
+        for path in sources.into_iter().filter(|path| !is_test(path)) {
             let text = fs::read_to_string(path).unwrap();
             let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
             for literal in code.split('"').skip(1).step_by(2) {

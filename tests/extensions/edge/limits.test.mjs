@@ -12,12 +12,12 @@ const text = (number, value) => field(number, Buffer.from(value));
 const repeated = (count, bytes) => Array(count).fill(bytes).flat();
 
 /** Opens a link, and sends a hello and these messages. `status` is that of gRPC, if the link is refused. */
-async function openLink(t, node, site, ...messages) {
+async function openLink(t, node, site, { version = "0.7.0", messages = [] } = {}) {
   const session = connect(`http://127.0.0.1:${node.grpc}`).on("error", () => {});
   t.after(() => session.destroy());
   const headers = { ":method": "POST", ":path": "/tickwire.mesh.v1.Edge/Uplink", "content-type": "application/grpc", authorization: `Bearer ${secretOf(site)}` };
   const call = session.request(headers).on("error", () => {}).resume();
-  for (const message of [field(1, text(1, site)), ...messages]) {
+  for (const message of [field(1, [...text(1, site), ...text(2, version)]), ...messages]) {
     const head = Buffer.alloc(5);
     head.writeUInt32BE(message.length, 1);
     call.write(Buffer.concat([head, Buffer.from(message)]));
@@ -37,13 +37,19 @@ test("a key has at most 128 links to a node", async (t) => {
   await until("room for a link", async () => !(await openLink(t, core, "paris")).status, [core]);
 });
 
+test("an edge node from before the previous release gets no link", async (t) => {
+  const core = await start(t);
+  assert.equal((await openLink(t, core, "paris", { version: "0.6.0" })).status, "9");
+  await until("the refusal", () => core.log.includes("edge_too_old") && core.log.includes("runs version 0.6.0"), [core]);
+});
+
 for (const [limit, message] of [
   ["2,000 topics", field(3, repeated(2_001, field(1, text(2, "ticker:A"))))],
   ["256 KiB of queries", field(4, field(3, field(12, repeated(60_000, field(1, text(2, "A"))))))],
 ]) {
   test(`a message of a site has at most ${limit}`, async (t) => {
     const core = await start(t);
-    await openLink(t, core, "paris", message);
+    await openLink(t, core, "paris", { messages: [message] });
     await until("the refusal", () => core.log.includes("site_limit") && core.log.includes(`more than ${limit}`), [core]);
   });
 }

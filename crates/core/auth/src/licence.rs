@@ -11,11 +11,9 @@ use crate::{
     roles::{Role, Roles},
 };
 
-/// In a saved login, these mark the claims among the patterns. No topic begins with them, so older nodes grant nothing for them.
+/// In a saved login, these mark the claims among the patterns. No topic begins with them.
 const SAVED_SESSIONS: &str = "\u{1}sessions:";
 const SAVED_GROUP: &str = "\u{1}entitlement:";
-
-/// Nodes of 0.6.0 leave these among the patterns, where `\u{1}` would make them a part of a script's limit.
 const SAVED_LOGIN: &str = "\u{2}login:";
 const SAVED_ROLE: &str = "\u{2}role:";
 const SAVED_CLAIM: &str = "\u{2}entitlements_claim:";
@@ -156,7 +154,7 @@ impl Licence {
         let keys = saved_roles.iter().filter_map(|saved| saved.split_once(SAVED_ROLE_SEPARATOR));
         let roles = keys.filter_map(|(claim, name)| claims.roles.find(claim, name).cloned()).collect();
 
-        // Nodes of 0.6.0 do not save the name of the claim.
+        // A login that 0.6.0 has saved lacks the name of the claim.
         let saved_claim = take(SAVED_CLAIM).pop();
         let claim = saved_claim.as_deref().or(claims.entitlements.as_deref());
         Self::unless_empty(ClaimedEntitlements::unless_empty(claim, take(SAVED_GROUP)), sessions, roles, login)

@@ -7,8 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::{claims::TokenRights, licence::Licence};
 use crate::{Auth, Principal, Secret, digest_of};
 
-/// Among the patterns of a saved token, this says that its `*` is only implied. No topic begins with it, so older nodes
-/// grant nothing for it.
+/// Among the patterns of a saved token, this says that its `*` is only implied. No topic begins with it.
 pub(super) const SAVED_IMPLIED: &str = "\u{2}implied";
 
 /// A principal without its secret. Stores have it as JSON, so later versions must read these forms.

@@ -42,7 +42,7 @@ enum Limit {
     To(PatternSet),
 }
 
-/// In saved rights, this begins the patterns of the limit. No topic of a client begins with it, so older nodes allow nothing by them.
+/// In saved rights, this begins the patterns of the limit. No topic of a client begins with it.
 const LIMIT_MARK: &str = "\u{1}";
 
 /// How a principal was authenticated.

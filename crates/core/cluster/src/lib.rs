@@ -51,6 +51,7 @@ pub use delay::LinkMutation;
 pub use folders::{FolderMarks, FolderMutation, FolderRecord, FolderRecords, FolderRegister, MARK_INTERVAL_US};
 pub use last_release::clear_links::EncryptionMutation;
 pub use link_failures::LinkFailure;
+pub use membership::is_too_old;
 pub use network::{Datagrams, Duplex, Listener, Network};
 pub use node::{Cluster, StartError};
 pub use report::{ClusterReport, DiscoveryReport, LinkReport, MemberReport};

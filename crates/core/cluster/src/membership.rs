@@ -54,10 +54,15 @@ pub(crate) struct NodeInfo {
 }
 
 impl NodeInfo {
-    /// Whether the node is older than the last release. It would misread some messages, so it gets no link.
     pub(crate) fn is_too_old(&self) -> bool {
-        ["0.1.", "0.2.", "0.3.", "0.4.", "0.5.", "0.6."].iter().any(|old| self.version.starts_with(old))
+        is_too_old(&self.version)
     }
+}
+
+/// Whether a version is older than the last release. Such a node would misread some messages, so it gets no link.
+#[must_use]
+pub fn is_too_old(version: &str) -> bool {
+    ["0.1.", "0.2.", "0.3.", "0.4.", "0.5.", "0.6."].iter().any(|old| version.starts_with(old))
 }
 
 /// Another incarnation of the node is alive, or the node has said goodbye.

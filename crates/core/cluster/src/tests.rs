@@ -38,6 +38,8 @@ enum InboundEvent {
     Resumed,
 }
 
+const VERSION: &str = "1.2.3";
+
 /// Records all calls. A request is answered with its own body, except for "never", which gets no answer. The message "nonsense" is a
 /// protocol violation. A request that begins with "slow" keeps its thread until `gate` is set.
 #[derive(Default)]
@@ -138,7 +140,7 @@ fn config(name: &str, seeds: &[SocketAddr]) -> ClusterConfig {
     ClusterConfig {
         node: NodeId::new(name, 1),
         zone: "".into(),
-        version: "1.2.3",
+        version: VERSION,
         listen: "127.0.0.1:0".parse().unwrap(),
         advertise: None,
         secrets: Secrets::new("test", Some(b"a secret of the tests"), None),

@@ -12,7 +12,7 @@ use tickwire_store::KeyRange;
 /// Both series.
 pub const PRICES: [BarPrice; 2] = [BarPrice::Mid, BarPrice::Trade];
 
-/// The beginning of the keys of a series. Trades have their own, because nodes up to 0.3.0 would drop their sums.
+/// The beginning of the keys of a series. Trades have their own.
 #[must_use]
 pub const fn prefix(price: BarPrice) -> &'static [u8] {
     match price {

@@ -32,7 +32,7 @@ pub(super) async fn traced<F: Future>(span: Option<TracedRequest>, work: F) -> F
 impl CustomCode {
     /// Begins a span below `cause`, or a new trace if it is sampled. `None` if nothing is traced.
     pub(super) fn begin_span(&self, name: &'static str, cause: Option<TraceContext>) -> Option<TracedRequest> {
-        self.core.traces.as_ref()?.user_code(name, cause)
+        self.core.traces.as_ref()?.custom_code(name, cause)
     }
 }
 

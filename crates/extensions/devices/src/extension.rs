@@ -106,7 +106,7 @@ impl Gateways {
 
         registry.http.routers.push(http::routes(Arc::clone(&self.devices)));
         registry.grpc.push(grpc::routes(&self.devices));
-        registry.grpc_services.push(tickwire_proto::v1::DEVICE_SERVICE_NAME);
+        registry.grpc_services.push(grpc::SERVICE);
         registry.rows.push(Box::new(BrokerRows(Arc::clone(&self.devices.broker))));
         registry.extensions.push(Arc::new(self));
         Ok(())

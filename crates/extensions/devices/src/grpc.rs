@@ -13,9 +13,11 @@ use tonic::{Code, Request};
 
 use super::messages::{COMMAND_DEADLINE, COMMAND_DEADLINE_MAX, Devices};
 
+pub(super) const SERVICE: &str = pb::DEVICE_SERVICE_NAME;
+
 pub(super) fn routes(devices: &Arc<Devices>) -> Router {
-    let router = method(Router::new(), devices, (pb::DEVICE_SERVICE_NAME, "SendCommand"), 0, command);
-    method(router, devices, (pb::DEVICE_SERVICE_NAME, "ListDevices"), 0, list)
+    let router = method(Router::new(), devices, (SERVICE, "SendCommand"), 0, command);
+    method(router, devices, (SERVICE, "ListDevices"), 0, list)
 }
 
 /// `ListDevices`

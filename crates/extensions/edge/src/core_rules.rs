@@ -105,7 +105,7 @@ fn encode_channel(channel: &CoreChannel) -> Channel {
         CoreKind::Room => ("room", Duration::ZERO, 0),
         CoreKind::Doc => ("doc", Duration::ZERO, 0),
         CoreKind::Occupancy => ("occupancy", Duration::ZERO, 0),
-        CoreKind::Own => ("app", Duration::ZERO, 0),
+        CoreKind::Custom => ("app", Duration::ZERO, 0),
         CoreKind::Unknown => ("", Duration::ZERO, 0),
     };
 
@@ -128,7 +128,7 @@ fn decode_channel(entry: &Channel) -> CoreChannel {
         "room" => CoreKind::Room,
         "doc" => CoreKind::Doc,
         "occupancy" => CoreKind::Occupancy,
-        "app" => CoreKind::Own,
+        "app" => CoreKind::Custom,
         _ => CoreKind::Unknown,
     };
 

@@ -41,6 +41,7 @@ fn error(end: LinkEnd) -> GrpcError {
     let code = match end {
         LinkEnd::Denied(_) => Code::Unauthenticated,
         LinkEnd::NoEdgeKey | LinkEnd::NotAtEdge => Code::PermissionDenied,
+        LinkEnd::TooOld(_) => Code::FailedPrecondition,
         LinkEnd::Malformed(_) => Code::InvalidArgument,
         LinkEnd::Limit(_) => Code::ResourceExhausted,
         LinkEnd::Draining | LinkEnd::Unavailable(_) | LinkEnd::Closed => Code::Unavailable,

@@ -44,7 +44,7 @@ impl Shared {
 
         registry.http.routers.push(state::http::routes(Arc::clone(&self.states)));
         registry.grpc.push(state::grpc::routes(node, Arc::clone(&self.states)));
-        registry.grpc_services.push(tickwire_proto::v1::STATE_SERVICE_NAME);
+        registry.grpc_services.push(state::grpc::SERVICE);
         registry.http.after.push(Arc::new(DocSockets {
             documents: Arc::clone(&self.documents),
             settings: node.settings.clone(),

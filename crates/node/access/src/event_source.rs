@@ -68,10 +68,6 @@ pub fn stream(events: Body) -> Response {
 
 #[cfg(test)]
 mod tests {
-    use axum::response::IntoResponse as _;
-    use http_body_util::BodyExt as _;
-    use tickwire_node::protocols::problem::HttpProblem;
-
     use super::*;
 
     fn headers(fields: &[(&'static str, &'static str)]) -> HeaderMap {
@@ -91,19 +87,5 @@ mod tests {
         }
         assert!(!is_client(&HeaderMap::new()));
         assert!(!is_client(&headers(&[("accept", "text/event-stream"), ("content-type", "application/json")])));
-    }
-
-    #[tokio::test]
-    async fn temporary_refusal_becomes_a_stream_with_its_code() {
-        let softened = soften(HttpProblem::busy("Nothing was sent.").into_response());
-        assert_eq!(
-            (softened.status().as_u16(), &softened.headers()["x-tickwire-reason"]),
-            (200, &"busy".parse().unwrap())
-        );
-        assert_eq!(softened.headers()["content-type"], "text/event-stream");
-        let body = softened.into_body().collect().await.unwrap().to_bytes();
-        assert_eq!(body, "retry: 1000\nevent: close\ndata: {\"reason\":\"busy\"}\n\n");
-        assert_eq!(soften(HttpProblem::not_found("unmatched_topic", "").into_response()).status(), 404);
-        assert_eq!(soften(HttpProblem::internal().into_response()).status(), 200);
     }
 }

@@ -147,7 +147,8 @@ pub fn default_text(extensions: &[Extension]) -> String {
 /// The keys that the readers use for a text, and its problems. Tests compare them with the default file.
 pub fn keys_and_problems(text: &str, extensions: &[Extension]) -> (Vec<String>, Vec<Problem>) {
     let mut problems = Vec::new();
-    let tree = parse_file("default.toml", text, &mut problems);
+    let mut tree = parse_file("default.toml", text, &mut problems);
+    AppTable::take(&mut tree);
     let reader = Reader::default();
     reader.root(&tree, |root| read::config(root, Vec::new(), &Host { extensions, ..Host::default() }, None));
 

@@ -100,7 +100,7 @@ impl Traces {
     }
 
     /// Begins a span of custom code. Without a cause, it begins a trace if that is sampled.
-    pub fn user_code(&self, name: &'static str, cause: Option<TraceContext>) -> Option<TracedRequest> {
+    pub fn custom_code(&self, name: &'static str, cause: Option<TraceContext>) -> Option<TracedRequest> {
         match cause {
             Some(cause) => Some(self.open(name, SpanKind::Internal, Some(span_of(cause)))),
             None => (fastrand::f64() < self.sample).then(|| self.begin(name, None)).flatten(),

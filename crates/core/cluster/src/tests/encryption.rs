@@ -24,8 +24,8 @@ const PRICE: &[u8] = b"PRIVATE 189.61";
 enum Meddling {
     Listens,
     ResetsTls,
-    /// Also changes the capability `encrypt` in both hellos to an unknown one.
-    HidesCapability,
+    /// Also changes the version in both hellos to that of the last release, which may link in clear text.
+    FakesVersion,
     /// Has its own TLS connection to each node.
     TerminatesTls,
     /// Does so only on the second connection of each link.
@@ -47,7 +47,7 @@ impl Relay {
         let is_bulk = self.connections.fetch_add(1, Ordering::Relaxed) % 2 == 1;
         let mut first = [0];
         near.peek(&mut first).await?;
-        if first == [22] && matches!(self.meddling, Meddling::ResetsTls | Meddling::HidesCapability) {
+        if first == [22] && matches!(self.meddling, Meddling::ResetsTls | Meddling::FakesVersion) {
             return Ok(());
         }
 
@@ -76,8 +76,8 @@ impl Relay {
         while let length @ 1.. = from.read(&mut buffer).await? {
             let chunk = &mut buffer[..length];
             self.seen.lock().extend_from_slice(chunk);
-            if let (Meddling::HidesCapability, Some(at)) = (self.meddling, find(chunk, b"encrypt")) {
-                chunk[at] = b'x';
+            if let (Meddling::FakesVersion, Some(at)) = (self.meddling, find(chunk, VERSION.as_bytes())) {
+                chunk[at..at + 4].copy_from_slice(b"0.7.");
             }
             to.write_all(chunk).await?;
             to.flush().await?;
@@ -160,8 +160,7 @@ async fn nodes_that_can_encrypt_have_no_link_in_clear_text() {
 
 #[tokio::test]
 async fn relay_that_changes_a_hello_or_terminates_tls_breaks_the_proofs() {
-    for meddling in
-        [Meddling::HidesCapability, Meddling::TerminatesTls, Meddling::TerminatesBulkTls, Meddling::StripsTls]
+    for meddling in [Meddling::FakesVersion, Meddling::TerminatesTls, Meddling::TerminatesBulkTls, Meddling::StripsTls]
     {
         let scene = Scene::start(meddling).await;
         failure_of(&scene.b, "secret").await;

@@ -1,7 +1,7 @@
 //! The list of marks in an encoded replica, which also carries the [`Lateness`] of its value.
 //!
-//! Up to two marks with reserved names stand for it. The first has the age of the inputs, which a node of 0.5.0 obeys
-//! and removes with the next quote. The second has the causes, which count only together with the first.
+//! Up to two marks with reserved names stand for it. The first has the age of the inputs. The second has the causes,
+//! which count only together with the first.
 
 use std::time::Duration;
 

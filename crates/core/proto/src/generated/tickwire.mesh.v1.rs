@@ -46,11 +46,11 @@ pub struct Broadcast {
     #[prost(bytes = "bytes", tag = "10")]
     pub trace: ::prost::bytes::Bytes,
     /// The nodes to which the receiver passes this message on, by the fingerprints of their names. They get it without this field, so it is
-    /// always encoded last. Only nodes with the capability `relay` receive it.
+    /// always encoded last.
     #[prost(fixed64, repeated, tag = "9")]
     pub pass_to: ::prost::alloc::vec::Vec<u64>,
 }
-/// Updates of several topics. Nodes with the capability `batch` get it in the place of a `Broadcast`.
+/// Updates of several topics. It is sent in the place of a `Broadcast`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BatchedUpdates {
     #[prost(uint64, tag = "7")]
@@ -73,7 +73,7 @@ pub struct Interest {
     #[prost(fixed64, repeated, tag = "4")]
     pub unreachable: ::prost::alloc::vec::Vec<u64>,
 }
-/// A decimal. A price that is zero or negative has 64 added to its scale, which nodes without the capability "signed" refuse.
+/// A decimal. A price that is zero or negative has 64 added to its scale.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Decimal {
     /// mantissa = high * 2^64 + low
@@ -116,18 +116,16 @@ pub struct Quote {
     /// the origin if clients have to know it, for example "simulated"; otherwise empty
     #[prost(string, tag = "14")]
     pub source: ::prost::alloc::string::String,
-    /// The publisher's time if it is ahead of the clock; otherwise 0. Then `ts` has the time of arrival, because nodes up to 0.2 refuse all
-    /// quotes that are older than `ts`.
+    /// The publisher's time if it is ahead of the clock; otherwise 0. Then `ts` has the time of arrival.
     #[prost(sint64, tag = "15")]
     pub ts_ahead: i64,
-    /// `ts` is in microseconds. Nodes up to 0.2 also forward seconds and milliseconds
+    /// always set: `ts` is in microseconds
     #[prost(bool, tag = "16")]
     pub ts_checked: bool,
     /// as in `Broadcast`
     #[prost(bytes = "bytes", tag = "17")]
     pub trace: ::prost::bytes::Bytes,
-    /// Set if the record is a trade. Then `id` is "trade:" and the id of the trade, and `has_pseq` is false, because nodes up to 0.3.0 read the
-    /// record as a quote. They only get new trades that set `last`.
+    /// Set if the record is a trade. Then `id` is "trade:" and the id of the trade, and `has_pseq` is false.
     #[prost(enumeration = "TradeAction", tag = "18")]
     pub action: i32,
     #[prost(enumeration = "TradeSide", tag = "19")]
@@ -139,10 +137,10 @@ pub struct Quote {
     pub follows_gap: bool,
     #[prost(enumeration = "Auction", tag = "22")]
     pub auction: i32,
-    /// an encoded BookRecord, only for nodes with the capability "books"
+    /// an encoded BookRecord
     #[prost(bytes = "bytes", optional, tag = "23")]
     pub book: ::core::option::Option<::prost::bytes::Bytes>,
-    /// an encoded Recency. Nodes up to 0.5.0 ignore it
+    /// an encoded Recency
     #[prost(bytes = "bytes", optional, tag = "24")]
     pub recency: ::core::option::Option<::prost::bytes::Bytes>,
 }
@@ -153,21 +151,21 @@ pub struct Recency {
     pub delay_us: u64,
     #[prost(bool, tag = "2")]
     pub is_stale: bool,
-    /// The record halts trading for this reason, or resumes it. Only nodes with the capability "notices" obey these fields.
+    /// The record halts trading for this reason, or resumes it.
     #[prost(string, optional, tag = "7")]
     pub halts: ::core::option::Option<::prost::alloc::string::String>,
     #[prost(bool, tag = "8")]
     pub resumes: bool,
-    /// The named fields of the record, each as `name=value`, or as `name=` if it is cleared. Only for nodes with the capability "days".
+    /// The named fields of the record, each as `name=value`, or as `name=` if it is cleared.
     #[prost(string, repeated, tag = "9")]
     pub fields: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// A `StoredSymbol` of an original, which replaces the state of its delayed copy. Only for nodes with the capability "days".
+    /// A `StoredSymbol` of an original, which replaces the state of its delayed copy.
     #[prost(bytes = "bytes", optional, tag = "10")]
     pub checkpoint: ::core::option::Option<::prost::bytes::Bytes>,
     /// when the original of an overdue trade of a delayed copy was accepted
     #[prost(int64, optional, tag = "11")]
     pub original_us: ::core::option::Option<i64>,
-    /// Set if the record changes only the status. Only for nodes with the capability "notices".
+    /// Set if the record changes only the status.
     #[prost(oneof = "recency::Notice", tags = "3, 4, 5, 6")]
     pub notice: ::core::option::Option<recency::Notice>,
 }
@@ -187,7 +185,7 @@ pub mod recency {
         #[prost(bool, tag = "2")]
         pub has_last: bool,
     }
-    /// Set if the record changes only the status. Only for nodes with the capability "notices".
+    /// Set if the record changes only the status.
     #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum Notice {
         /// these prices still hold
@@ -275,7 +273,7 @@ pub mod trades {
         pub ahead_until: i64,
     }
 }
-/// Reads trades from their owner. Only for nodes with the capability `trades`.
+/// Reads trades from their owner.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TradesRequest {
     #[prost(message, repeated, tag = "1")]
@@ -334,13 +332,13 @@ pub struct ForwardRequest {
     pub number: u64,
     #[prost(uint64, tag = "3")]
     pub first_unanswered: u64,
-    /// How many symbols the receiver may hand to the sender because their quotes arrive there. Only if all nodes have the capability `attract`.
+    /// How many symbols the receiver may hand to the sender because their quotes arrive there.
     #[prost(uint32, tag = "4")]
     pub room: u32,
     /// The fingerprint of the node that gathers the symbols of the publisher if a load balancer spreads its requests. 0 if unknown.
     #[prost(fixed64, tag = "5")]
     pub home: u64,
-    /// All records in order, with texts and numbers as in `PackedCopies`. Only for nodes with the capability "compact". A byte of 0 stands for the
+    /// All records in order, with texts and numbers as in `PackedCopies`. A byte of 0 stands for the
     /// next of `quotes`. A byte of 1 is followed by symbol, source, ts, a byte each for whether there is a ts and a mark, the six decimals, and the mark.
     #[prost(bytes = "bytes", tag = "6")]
     pub packed: ::prost::bytes::Bytes,
@@ -385,7 +383,7 @@ pub struct SnapshotRequest {
     pub since_seq: u64,
     #[prost(bool, tag = "4")]
     pub has_since: bool,
-    /// one update with `n` may stand for all missed ones. Nodes up to 0.5.0 send all of them
+    /// one update with `n` may stand for all missed ones
     #[prost(bool, tag = "5")]
     pub merge_missed: bool,
 }
@@ -518,10 +516,10 @@ pub struct Copy {
     /// the newest trades; for a replica node, those since the last copy
     #[prost(message, optional, tag = "5")]
     pub trades: ::core::option::Option<Trades>,
-    /// an encoded TradingState. Nodes up to 0.5.0 ignore it
+    /// an encoded TradingState
     #[prost(bytes = "bytes", optional, tag = "6")]
     pub trading: ::core::option::Option<::prost::bytes::Bytes>,
-    /// as in `PackedCopies`. Nodes up to 0.6.0 ignore it
+    /// as in `PackedCopies`
     #[prost(bytes = "bytes", optional, tag = "7")]
     pub summary: ::core::option::Option<::prost::bytes::Bytes>,
 }
@@ -617,17 +615,17 @@ pub mod market_message {
         Signs(super::Signs),
     }
 }
-/// What the sender knows about zero and negative prices. Only for nodes with the capability "signed".
+/// What the sender knows about zero and negative prices.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Signs {
-    /// the cluster has had such a price, and refuses nodes and edge nodes without the capability
+    /// the cluster has had such a price
     #[prost(bool, tag = "1")]
     pub used: bool,
-    /// an edge node without the capability that is linked to the sender
+    /// only 0.7.0 sends this: a linked edge node that cannot read such prices
     #[prost(string, optional, tag = "2")]
     pub older_edge: ::core::option::Option<::prost::alloc::string::String>,
 }
-/// Copies without trades. Nodes with the capability `batch` get it in the place of a `MarketMessage`.
+/// Copies without trades. It is sent in the place of a `MarketMessage`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PackedCopies {
     /// A number has 8 little-endian bytes. A text is its length in 2 such bytes, and UTF-8. Each copy has:
@@ -640,7 +638,7 @@ pub struct PackedCopies {
     #[prost(bytes = "bytes", tag = "5")]
     pub copies: ::prost::bytes::Bytes,
     /// For each copy, the length of its summary in 2 bytes, and the summary in the layout of crates/core/market/src/summary/wire.rs. The length
-    /// is 0 for a copy without one. Nodes up to 0.6.0 ignore this field.
+    /// is 0 for a copy without one.
     #[prost(bytes = "bytes", tag = "6")]
     pub summaries: ::prost::bytes::Bytes,
 }
@@ -673,7 +671,7 @@ pub struct SymbolBars {
     pub minutes: ::core::option::Option<symbol_bars::Series>,
     #[prost(message, optional, tag = "3")]
     pub days: ::core::option::Option<symbol_bars::Series>,
-    /// bars of other lengths; nodes up to 0.2 do not have them
+    /// bars of other lengths
     #[prost(message, repeated, tag = "4")]
     pub more: ::prost::alloc::vec::Vec<symbol_bars::Interval>,
     /// only in bars of trades
@@ -1026,7 +1024,7 @@ pub mod derived_request {
         #[prost(bytes = "bytes", tag = "2")]
         pub state: ::prost::bytes::Bytes,
     }
-    /// The state of any other tap. Nodes up to 0.2 ignore it.
+    /// The state of any other tap.
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct TapState {
         #[prost(bytes = "bytes", tag = "1")]
@@ -2003,10 +2001,10 @@ pub struct Packet {
     pub ping: u64,
     #[prost(uint64, tag = "8")]
     pub pong: u64,
-    /// The next packet on this stream may take this long. Without it, there is a packet every second. Only for peers with the capability `rest`.
+    /// The next packet on this stream may take this long. Without it, there is a packet every second.
     #[prost(uint32, tag = "9")]
     pub rest_ms: u32,
-    /// The receiver measures the delay of the link with these. Nodes up to 0.5.0 send none of them.
+    /// The receiver measures the delay of the link with these.
     ///
     /// the age of the link at the sender; not 0
     #[prost(uint64, tag = "10")]
@@ -2074,8 +2072,7 @@ pub struct Run {
     #[prost(message, optional, tag = "7")]
     pub route: ::core::option::Option<Route>,
 }
-/// Two nodes that have lost the link between them exchange their runs through a third one, which has a link to each of them. All three need the
-/// capability `forward`.
+/// Two nodes that have lost the link between them exchange their runs through a third one, which has a link to each of them.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Route {
     #[prost(message, optional, tag = "1")]
@@ -2366,9 +2363,8 @@ pub mod link_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Carries a link in both directions. If both nodes have the capability `open`, either one opens the link, and the one with the lower name
-        /// refuses a second link. Otherwise the node with the lower name opens it. The other one can only request it: it completes the handshake, and
-        /// the node with the lower name then dials back. A link has a second stream on its own connection, for the bulk lane.
+        /// Carries a link in both directions. Either node opens it, and the one with the lower name refuses a second link.
+        /// A link has a second stream on its own connection, for the bulk lane.
         pub async fn carry(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::Packet>,
@@ -2414,9 +2410,8 @@ pub mod link_server {
             >
             + std::marker::Send
             + 'static;
-        /// Carries a link in both directions. If both nodes have the capability `open`, either one opens the link, and the one with the lower name
-        /// refuses a second link. Otherwise the node with the lower name opens it. The other one can only request it: it completes the handshake, and
-        /// the node with the lower name then dials back. A link has a second stream on its own connection, for the bulk lane.
+        /// Carries a link in both directions. Either node opens it, and the one with the lower name refuses a second link.
+        /// A link has a second stream on its own connection, for the bulk lane.
         async fn carry(
             &self,
             request: tonic::Request<tonic::Streaming<super::Packet>>,
@@ -3191,7 +3186,7 @@ pub struct ServerLoadRequest {}
 /// Asks for an answer as soon as all earlier changes are in the store of the node.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ServerSavedRequest {
-    /// including the bars that are not due to be saved yet; 0.5.0 ignores it
+    /// including the bars that are not due to be saved yet
     #[prost(bool, tag = "1")]
     pub flush: bool,
 }
@@ -3205,14 +3200,13 @@ pub struct ServerLoad {
     pub symbols: u64,
     #[prost(uint64, tag = "4")]
     pub uptime_s: u64,
-    /// absent up to 0.6.0
     #[prost(bool, optional, tag = "5")]
     pub has_room_for_bars: ::core::option::Option<bool>,
 }
 /// Closes the sockets of a user, or the sockets with an id.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ServerDisconnect {
-    /// grows with each disconnect of the same clients; 0 from release 0.4.0
+    /// grows with each disconnect of the same clients
     #[prost(sint64, tag = "4")]
     pub version: i64,
     #[prost(oneof = "server_disconnect::Whose", tags = "1, 2, 3")]
@@ -3378,7 +3372,7 @@ pub mod server_quotes {
 pub struct ServerBarsRequest {
     #[prost(string, tag = "1")]
     pub symbol: ::prost::alloc::string::String,
-    /// such as "1m", or "1m:trade" for bars of trades, which nodes up to 0.3.0 refuse
+    /// such as "1m", or "1m:trade" for bars of trades
     #[prost(string, tag = "2")]
     pub interval: ::prost::alloc::string::String,
     #[prost(sint64, optional, tag = "3")]
@@ -3410,10 +3404,10 @@ pub struct ServerDerivedRequest {
 pub mod server_derived_request {
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Query {
-        /// with `movers`: asks for `day_leaders`. Nodes up to 0.4.0 answer with their movers
+        /// with `movers`: asks for `day_leaders`
         #[prost(bool, tag = "5")]
         pub by_day: bool,
-        /// ranks the delayed symbols. Nodes up to 0.5.0 rank all symbols, so the sender must filter the answer
+        /// ranks the delayed symbols
         #[prost(bool, tag = "6")]
         pub of_copies: bool,
         #[prost(oneof = "query::Query", tags = "1, 2, 3, 4")]
@@ -3526,7 +3520,7 @@ pub mod server_derived {
         }
     }
 }
-/// The newest trading day of a symbol in both series, and the state of its market. Nodes up to 0.4.0 send none.
+/// The newest trading day of a symbol in both series, and the state of its market.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ServerDays {
     #[prost(message, optional, tag = "1")]
@@ -3566,7 +3560,7 @@ pub mod server_days {
         pub zone: ::prost::alloc::string::String,
     }
 }
-/// Changes the symbols that the sender follows, and waits for their rows. Only for nodes with the capability "days".
+/// Changes the symbols that the sender follows, and waits for their rows.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ServerFollowRows {
     /// 1 begins anew. Any other request must follow the one before it
@@ -3690,7 +3684,7 @@ pub struct ServerClaimKey {
     /// a hash of the request, 32 bytes
     #[prost(bytes = "bytes", tag = "3")]
     pub fingerprint: ::prost::bytes::Bytes,
-    /// how long the request may take; 0 from nodes of version 0.2.0
+    /// how long the request may take
     #[prost(uint64, tag = "4")]
     pub lasts_ms: u64,
 }
@@ -3874,7 +3868,6 @@ pub struct ServerRoomPublished {
     /// the message was not sent
     #[prost(bool, tag = "1")]
     pub busy: bool,
-    /// absent from nodes of version 0.3.0
     #[prost(message, optional, tag = "2")]
     pub order: ::core::option::Option<Stamp>,
     #[prost(sint64, tag = "3")]
@@ -3936,7 +3929,7 @@ pub struct ServerRoomHistory {
     #[prost(enumeration = "ServerRoomCoverage", tag = "3")]
     pub coverage: i32,
 }
-/// Lets a node find out whether its members have missed messages. Nodes of version 0.3.0 do not know this request.
+/// Lets a node find out whether its members have missed messages.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ServerRoomNews {
     #[prost(oneof = "server_room_news::News", tags = "1, 2, 3")]
@@ -4029,8 +4022,6 @@ pub mod server_mqtt_request {
         /// Asks for the symbols that the node owns, unless this is the fingerprint of their list.
         #[prost(fixed64, tag = "10")]
         Symbols(u64),
-        /// The others only go to nodes with the capability `sessions`.
-        ///
         /// asks the node to give its copy of a session
         #[prost(message, tag = "11")]
         Claim(super::ServerMqttTake),
@@ -4801,7 +4792,6 @@ pub struct ServerPollLimited {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum ServerRoomCoverage {
-    /// from nodes of version 0.3.0
     Unspecified = 0,
     Complete = 1,
     Incomplete = 2,

@@ -48,8 +48,8 @@ pub(crate) enum Convention {
 pub struct FileName {
     /// In lower case.
     source: String,
-    /// The name without a date of eight digits at its end. Mappings of users can have it as their key.
-    former_source: String,
+    /// See [`stem`]. A mapping with this key can separate two files of one source.
+    stem: String,
     instrument: Instrument,
     start: Option<Stamp>,
 }
@@ -73,9 +73,9 @@ impl FileName {
         let starts = || outer.start.into_iter().chain(inner.start);
         let start = starts().find(Stamp::is_day).or_else(|| starts().next());
 
-        let former_source = former_source(&name.to_lowercase());
+        let stem = stem(&name.to_lowercase());
         let source = [&outer, &inner, &folder].into_iter().map(|parts| &parts.source).find(|it| !it.is_empty());
-        let source = source.map_or_else(|| former_source.clone(), |source| source.to_lowercase());
+        let source = source.map_or_else(|| stem.clone(), |source| source.to_lowercase());
 
         let bar_seconds = outer.instrument.bar_seconds.or(inner.instrument.bar_seconds);
         let is_member_better = inner.has_contract || inner.instrument.likeness > outer.instrument.likeness;
@@ -89,7 +89,7 @@ impl FileName {
         }
         instrument.bar_seconds = bar_seconds;
 
-        Self { source, former_source, instrument, start }
+        Self { source, stem, instrument, start }
     }
 
     /// The name without its dates, such as `oanda-eurusd`. Users map it to a symbol of their choice.
@@ -107,7 +107,7 @@ impl FileName {
     /// The names under which a user can map the file, the most specific one first.
     #[must_use]
     pub fn mapping_keys(&self) -> [&str; 3] {
-        [&self.former_source, &self.source, &self.instrument.name]
+        [&self.stem, &self.source, &self.instrument.name]
     }
 
     /// The symbol, unless the name has unsupported characters.
@@ -201,8 +201,8 @@ fn without_extensions(name: &str) -> String {
     parts.filter(|part| !is_extension(part)).fold(first, |stem, part| stem + "." + part)
 }
 
-/// The source of a name by the rules of version 0.2.0, which knew only a date of eight digits at the end.
-fn former_source(name: &str) -> String {
+/// A name without its extensions, and without a date of eight digits at its end.
+fn stem(name: &str) -> String {
     let stem = name.split('.').next().unwrap_or_default();
     let stem = stem.strip_suffix("-quote").or_else(|| stem.strip_suffix("_quote")).unwrap_or(stem);
     let without_date = stem.rsplit_once(['-', '_']).filter(|(_, end)| end.len() == 8 && begins_with_date(end));

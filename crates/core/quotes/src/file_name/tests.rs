@@ -218,7 +218,7 @@ fn archive_named_by_its_day_has_the_source_of_its_file() {
 }
 
 #[test]
-fn names_of_earlier_releases_can_still_be_mapped() {
+fn mapping_keys_begin_with_the_most_specific_one() {
     assert_eq!(parsed("EURUSD_1m-2014-05-07.csv").mapping_keys(), ["eurusd_1m-2014-05-07", "eurusd_1m", "eurusd"]);
 }
 

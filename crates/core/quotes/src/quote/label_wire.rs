@@ -45,8 +45,6 @@ pub fn copy_publisher(log: u64) -> SmolStr {
 
 /// Renames each `publisher` and `id` that Tickwire reserves for itself. For example, it puts `client/` before the name
 /// of a partition. Otherwise a client could make the quotes of a broker look like repeats.
-///
-/// The quotes are not rejected, because version 0.3.0 accepts every name.
 #[must_use]
 pub fn rename_reserved_publishers(mut batch: Batch) -> Batch {
     for record in batch.quotes.iter_mut().chain(&mut batch.notices) {
@@ -135,7 +133,7 @@ fn escape<const N: usize>(label: &mut SmolStr, escapes: [(&str, &str); N]) {
     }
 }
 
-/// The mark makes the id unique, because nodes up to 0.4.0 drop a repeated one.
+/// The mark makes the id unique.
 fn encode_terms(terms: &ComputedTerms, PublisherMark { publisher, pseq }: &PublisherMark) -> String {
     let ComputedTerms { kind, inputs: InputAge { age, is_stale }, has_bar } = *terms;
     format!("{INPUTS_PREFIX}{}/{}/{is_stale}/{has_bar}/{publisher}/{pseq}", kind as u8, age.as_micros())

@@ -75,7 +75,8 @@ pub(crate) enum LinkEnd {
     NoEdgeKey,
     #[error("this node is an edge node itself; name the core cluster in edge.core")]
     NotAtEdge,
-
+    #[error("the edge node runs version {0}, but this node needs 0.7.0 or later")]
+    TooOld(String),
     #[error("the node starts or drains")]
     Draining,
     #[error("{0}")]
@@ -95,6 +96,7 @@ impl LinkEnd {
             Self::Denied(denied) => denied.code(),
             Self::NoEdgeKey => "forbidden",
             Self::NotAtEdge => "not_at_edge",
+            Self::TooOld(_) => "edge_too_old",
             Self::Draining => "draining",
             Self::Malformed(_) => "malformed",
             Self::Limit(_) => "site_limit",
@@ -208,6 +210,9 @@ impl EdgeLinks {
         };
         for text in [&mut hello.node, &mut hello.release] {
             *text = telemetry::printable(&text.chars().take(NAME_CHARS_MAX).collect::<String>());
+        }
+        if tickwire_cluster::is_too_old(&hello.release) {
+            return Err(LinkEnd::TooOld(hello.release)).inspect_err(|end| end.report(&location, address));
         }
 
         let (messages, mut waiting) = mpsc::channel(MESSAGES_MAX);

@@ -101,26 +101,30 @@ pub struct FailureCount {
     calls_before: u64,
     failures: u64,
     subjects: HashSet<Arc<str>>,
+    /// Each of these failures counts as another subject.
+    without_subject: usize,
 }
 
 impl FailureCount {
     /// Begins to count. The hook has had this many calls.
     #[must_use]
     pub fn new(hook: Hook, calls: u64) -> Self {
-        Self { hook, calls_before: calls, failures: 0, subjects: HashSet::new() }
+        Self { hook, calls_before: calls, failures: 0, subjects: HashSet::new(), without_subject: 0 }
     }
 
     /// Counts a failure, and returns whether the version must be rolled back. `calls` counts the calls of the hook,
     /// including this one.
     pub fn failed(&mut self, subject: &Arc<str>, calls: u64) -> bool {
         self.failures += 1;
-        if self.subjects.len() < SUBJECTS_TO_ROLL_BACK {
+        if subject.is_empty() {
+            self.without_subject += 1;
+        } else if self.subjects.len() < SUBJECTS_TO_ROLL_BACK {
             self.subjects.insert(Arc::clone(subject));
         }
 
         let calls = calls.saturating_sub(self.calls_before);
         let exceeds_one_percent = self.failures * 100 > calls;
-        let is_widespread = self.subjects.len() >= SUBJECTS_TO_ROLL_BACK && exceeds_one_percent;
+        let is_widespread = self.subjects.len() + self.without_subject >= SUBJECTS_TO_ROLL_BACK && exceeds_one_percent;
 
         // A script can have fewer than ten subjects. The more a subject can influence a call, the more calls must fail.
         let is_frequent = match self.hook {
@@ -189,5 +193,11 @@ mod tests {
         let mut rare = FailureCount::new(Hook::Message, 500);
         assert!(!(1..=10).any(|number| rare.failed(&user(number), 1_500)));
         assert!(rare.failed(&user(1), 1_501));
+    }
+
+    #[test]
+    fn each_failure_without_a_subject_counts_as_another_one() {
+        let mut count = FailureCount::new(Hook::Message, 0);
+        assert_eq!((1..=20).find(|&calls| count.failed(&"".into(), calls)), Some(10));
     }
 }

@@ -24,9 +24,11 @@ use tonic::{Code, Request};
 
 use super::{ChangeProblem, States, read_change};
 
+pub(crate) const SERVICE: &str = pb::STATE_SERVICE_NAME;
+
 pub(crate) fn routes(node: &Arc<Node>, states: Arc<States>) -> Router {
     let answer = move |node, request, call| change(node, Arc::clone(&states), request, call);
-    method(Router::new(), node, (pb::STATE_SERVICE_NAME, "ChangeState"), 0, answer)
+    method(Router::new(), node, (SERVICE, "ChangeState"), 0, answer)
 }
 
 /// `ChangeState`

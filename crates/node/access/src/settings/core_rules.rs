@@ -60,7 +60,7 @@ pub enum CoreKind {
     Doc,
     Occupancy,
     /// A channel of custom code.
-    Own,
+    Custom,
     /// A kind of a later version.
     Unknown,
 }
@@ -100,7 +100,7 @@ impl ActiveSettings {
     /// The rules that this node of the core cluster gives an edge node.
     pub fn rules_for(&self, key: &EdgeKey) -> CoreRules {
         let own = self.custom_channels.iter().chain(&self.config.custom_channels);
-        let own = own.map(|rule| CoreChannel { kind: CoreKind::Own, ..CoreChannel::new(rule, None) });
+        let own = own.map(|rule| CoreChannel { kind: CoreKind::Custom, ..CoreChannel::new(rule, None) });
         let configured = self.channels.iter().map(|it| CoreChannel::new(&it.rule, it.guard.clone()));
 
         CoreRules {
@@ -176,7 +176,7 @@ pub(super) fn channels(config: &Config, core: &CoreRules) -> Vec<(ChannelRule, O
     let mut combined = Vec::new();
     for channel in &core.channels {
         let kind = match channel.kind {
-            CoreKind::Own => continue,
+            CoreKind::Custom => continue,
             CoreKind::Ticker => ChannelKind::Ticker,
             CoreKind::State { tick } => ChannelKind::State(StateConfig { tick, ..DEFAULT_STATE }),
             CoreKind::Topic { offline_messages } => ChannelKind::Topic { offline_messages },
@@ -212,7 +212,7 @@ pub(super) fn narrow_custom_channels(custom: &mut [ChannelRule], core: &CoreRule
         (rule.join, rule.write) = (Access::Nobody, Access::Nobody);
     }
     let mut absent = Vec::new();
-    for channel in core.channels.iter().filter(|channel| channel.kind == CoreKind::Own) {
+    for channel in core.channels.iter().filter(|channel| channel.kind == CoreKind::Custom) {
         match custom.iter_mut().find(|rule| rule.pattern == channel.pattern) {
             Some(rule) => {
                 rule.join = stricter(rule.join, channel.join);

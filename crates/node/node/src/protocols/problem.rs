@@ -208,6 +208,7 @@ pub(crate) async fn wrong_method(method: axum::http::Method, uri: axum::http::Ur
 #[cfg(test)]
 mod tests {
     use http_body_util::BodyExt as _;
+    use tickwire_access::event_source::soften;
 
     use super::*;
 
@@ -224,5 +225,19 @@ mod tests {
             json!({"type": "urn:tickwire:problem:busy", "title": "The node is at capacity", "status": 429, "code": "busy",
                 "detail": "Nothing was taken.", "accepted": 0})
         );
+    }
+
+    #[tokio::test]
+    async fn temporary_refusal_becomes_an_event_stream_with_its_code() {
+        let softened = soften(HttpProblem::busy("Nothing was sent.").into_response());
+        assert_eq!(
+            (softened.status().as_u16(), &softened.headers()["x-tickwire-reason"]),
+            (200, &"busy".parse().unwrap())
+        );
+        assert_eq!(softened.headers()["content-type"], "text/event-stream");
+        let body = softened.into_body().collect().await.unwrap().to_bytes();
+        assert_eq!(body, "retry: 1000\nevent: close\ndata: {\"reason\":\"busy\"}\n\n");
+        assert_eq!(soften(HttpProblem::not_found("unmatched_topic", "").into_response()).status(), 404);
+        assert_eq!(soften(HttpProblem::internal().into_response()).status(), 200);
     }
 }

@@ -36,7 +36,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 impl Persistence {
     /// The nodes that can take the history of this one.
-    pub fn heirs(&self) -> Vec<NodeId> {
+    pub fn peers_with_directories(&self) -> Vec<NodeId> {
         let view = self.peers.view();
         let state = self.state.lock();
         let ready = view.members().iter().filter(|member| member.linked && member.state == MemberState::Ready);
@@ -64,7 +64,7 @@ impl Persistence {
             tracing::warn!(%error, "the data directory cannot be handed over; trying again");
             tokio::time::sleep(RETRY_PAUSE).await;
         }
-        while self.heirs().is_empty() || !self.tell_peers().await {
+        while self.peers_with_directories().is_empty() || !self.tell_peers().await {
             tokio::time::sleep(RETRY_PAUSE).await;
         }
     }
@@ -105,23 +105,24 @@ impl Persistence {
 
     /// Sends rows until other data directories have them. The first choice is the owner of their symbol.
     async fn send_rows(&self, mut rows: Vec<Entry>) -> Result<(), StoreError> {
-        let mut heirs = self.heirs();
+        let mut recipients = self.peers_with_directories();
         while !rows.is_empty() {
-            if heirs.is_empty() {
+            if recipients.is_empty() {
                 tracing::warn!("no node takes the history of this data directory; trying again");
                 tokio::time::sleep(RETRY_PAUSE).await;
-                heirs = self.heirs();
+                recipients = self.peers_with_directories();
                 continue;
             }
-            let mut by_heir = BTreeMap::<NodeId, Vec<Entry>>::new();
+            let mut by_recipient = BTreeMap::<NodeId, Vec<Entry>>::new();
             for row in std::mem::take(&mut rows) {
                 let owner = series_of(&row.key).and_then(|(_, symbol)| self.market.owner_elsewhere(&symbol));
-                let heir = owner.filter(|owner| heirs.contains(owner)).unwrap_or_else(|| heirs[0].clone());
-                by_heir.entry(heir).or_default().push(row);
+                let recipient =
+                    owner.filter(|owner| recipients.contains(owner)).unwrap_or_else(|| recipients[0].clone());
+                by_recipient.entry(recipient).or_default().push(row);
             }
-            for (heir, part) in by_heir {
-                if !self.offer(&heir, &part).await? {
-                    heirs.retain(|other| *other != heir);
+            for (recipient, part) in by_recipient {
+                if !self.offer(&recipient, &part).await? {
+                    recipients.retain(|other| *other != recipient);
                     rows.extend(part);
                 }
             }
@@ -133,13 +134,13 @@ impl Persistence {
     async fn send_copies(&self, rows: &[Entry]) -> Result<(), StoreError> {
         let mut holders = BTreeSet::new();
         loop {
-            let mut heirs = self.heirs();
-            fastrand::shuffle(&mut heirs);
-            holders.retain(|holder| heirs.contains(holder));
-            let needed = heirs.len().clamp(1, IMPORT_COPIES);
-            for heir in heirs {
-                if holders.len() < needed && !holders.contains(&heir) && self.offer(&heir, rows).await? {
-                    holders.insert(heir);
+            let mut recipients = self.peers_with_directories();
+            fastrand::shuffle(&mut recipients);
+            holders.retain(|holder| recipients.contains(holder));
+            let needed = recipients.len().clamp(1, IMPORT_COPIES);
+            for recipient in recipients {
+                if holders.len() < needed && !holders.contains(&recipient) && self.offer(&recipient, rows).await? {
+                    holders.insert(recipient);
                 }
             }
             if holders.len() >= needed {
@@ -151,9 +152,9 @@ impl Persistence {
     }
 
     /// Returns whether the node has saved the rows.
-    pub(super) async fn offer(&self, heir: &NodeId, rows: &[Entry]) -> Result<bool, StoreError> {
+    pub(super) async fn offer(&self, recipient: &NodeId, rows: &[Entry]) -> Result<bool, StoreError> {
         let request = ShareDirectories { records: FolderRecords::new(), rows: rows.to_vec() };
-        let Ok(DirectoryAnswer::Saved(records)) = self.peers.ask(heir, &request, ANSWER_TIMEOUT).await else {
+        let Ok(DirectoryAnswer::Saved(records)) = self.peers.ask(recipient, &request, ANSWER_TIMEOUT).await else {
             return Ok(false);
         };
         self.change_register(|register, _| register.merge(&records)).await?;

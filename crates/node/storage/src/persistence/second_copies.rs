@@ -20,7 +20,7 @@ impl Persistence {
         loop {
             tokio::time::sleep(POLL_INTERVAL).await;
             let forgotten = self.state.lock().directories.last_forgotten();
-            if forgotten <= copied_until || self.heirs().is_empty() {
+            if forgotten <= copied_until || self.peers_with_directories().is_empty() {
                 continue;
             }
             if self.copy_imports().await.unwrap_or(false) {
@@ -36,22 +36,22 @@ impl Persistence {
     /// Nobody knows which rows the lost directory had, so all go to the next node by name that takes them. Returns whether one has.
     async fn copy_imports(&self) -> Result<bool, StoreError> {
         let own = &self.peers.local().name;
-        let mut heirs = self.heirs();
-        heirs.sort_by_key(|peer| (peer.name < *own, peer.name.clone()));
-        for heir in heirs {
-            if self.copy_imports_to(&heir).await? {
+        let mut recipients = self.peers_with_directories();
+        recipients.sort_by_key(|peer| (peer.name < *own, peer.name.clone()));
+        for recipient in recipients {
+            if self.copy_imports_to(&recipient).await? {
                 return Ok(true);
             }
         }
         Ok(false)
     }
 
-    async fn copy_imports_to(&self, heir: &NodeId) -> Result<bool, StoreError> {
+    async fn copy_imports_to(&self, recipient: &NodeId) -> Result<bool, StoreError> {
         let store = self.loaded_store()?;
         let mut pages = store.scan(imported::wire::PREFIX);
         while let Some(page) = pages.try_next().await? {
             for part in page.chunks(ROWS_PER_REQUEST) {
-                if !self.offer(heir, part).await? {
+                if !self.offer(recipient, part).await? {
                     return Ok(false);
                 }
             }

@@ -2,7 +2,7 @@
 
 mod skipped;
 
-use std::fmt::Debug;
+use std::{any::type_name, fmt::Debug};
 
 use futures_util::FutureExt as _;
 use prost::Message as _;
@@ -79,7 +79,9 @@ impl Exchange {
         handlers.serve(move |_, read: R| {
             assert_eq!(encode_request(&read), request);
             assert_eq!(read.lane(), lane);
-            ready(decode_answer::<R>(answer.clone()).unwrap())
+            ready(
+                decode_answer::<R>(answer.clone()).unwrap_or_else(|| panic!("{} refuses {answer:?}", type_name::<R>())),
+            )
         });
         assert_eq!(handlers.request(&peer(), self.request()).now_or_never(), Some(self.answer()), "{self:?}");
     }
@@ -409,10 +411,14 @@ fn row_exchanges() -> Vec<Exchange> {
     let added = vec!["A".into()];
     let removed = vec!["B".into()];
     let follow = pb::ServerFollowRows { number: 1, follower: 2, added, removed, lacks_answer: true };
-    let polled = pb::server_changed_rows::Row { symbol: "A".into(), day: "{}".into(), ..Default::default() };
     let stamp = Some(tickwire_pubsub::wire::stamp_to_wire(tickwire_pubsub::Stamp::default()));
-    let rows =
-        vec![pb::server_changed_rows::Row { quote: "q".into(), fields: "f".into(), stamp, ..polled.clone() }, polled];
+    let rows = vec![pb::server_changed_rows::Row {
+        symbol: "A".into(),
+        quote: "q".into(),
+        day: "{}".into(),
+        fields: "f".into(),
+        stamp,
+    }];
     let changed = pb::ServerChangedRows { rows, unavailable: vec!["C".into()], is_unknown: true, has_more: true };
     vec![Exchange(Lane::Bulk, Asked::FollowRows(follow), Answered::ChangedRows(changed))]
 }

@@ -42,7 +42,8 @@ fn examples() -> ([String; 3], TempDir) {
 
 #[test]
 fn each_line_of_the_examples_is_required_or_changes_the_settings() {
-    let read = |text: &str| load(text, &[], &[]).map(typed_values);
+    // The address of a venue can contain a secret, so it is not printed.
+    let read = |text: &str| load(text, &[], &[]).map(|config| (config.venues.clone(), typed_values(config)));
     let (texts, _folder) = examples();
     for text in texts {
         let complete = Ok(read(&text).unwrap());

@@ -48,7 +48,7 @@ fn obstacle(state: &Observer) -> Option<&'static str> {
         Some("An edge node has nothing to hand over; stop it when tickwire_edge_queue_messages is 0.")
     } else if !state.lifecycle.health.is_started() || state.lifecycle.health.is_draining() {
         Some("The node starts or drains; try again when it is ready.")
-    } else if state.persistence.has_data_directory() && state.persistence.heirs().is_empty() {
+    } else if state.persistence.has_data_directory() && state.persistence.peers_with_directories().is_empty() {
         Some("No other ready node has an embedded store; start one first.")
     } else {
         None

@@ -86,11 +86,11 @@ impl BarArchive {
         let hours = settings.load().config.bars.hours(&name.symbol);
         let mut imported = self.quotes.imported.get(name).unwrap_or_default();
         let series = name.clone();
-        let heirs = self.persistence.heirs();
-        let has_heirs = !heirs.is_empty();
+        let recipients = self.persistence.peers_with_directories();
+        let has_recipients = !recipients.is_empty();
         let apply = move || {
             let counts = import.apply(&mut levels, hours.as_deref());
-            let rows = rows_to_save(&series, &import, levels, &mut imported, has_heirs);
+            let rows = rows_to_save(&series, &import, levels, &mut imported, has_recipients);
             (counts, imported, rows)
         };
         // A panic was logged by its hook.
@@ -101,7 +101,7 @@ impl BarArchive {
         if !rows.is_empty() {
             self.imports.turns.save(&self.persistence, rows.clone()).await?;
             counter!(metrics::BARS_IMPORTED).increment(counts.added + counts.replaced);
-            copied = self.save_copy(name, rows, heirs).await;
+            copied = self.save_copy(name, rows, recipients).await;
         }
         // A repeat tells the nodes that the first attempt has not reached.
         if imported.version > 0 {
