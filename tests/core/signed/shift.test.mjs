@@ -49,7 +49,8 @@ function matches(what, read, nodes) {
 
 /** Quotes and trades of three days in steps of a quarter around 100, with corrections and cancellations. */
 function marketOf(random) {
-  const price = (level) => (level / 4).toFixed(random.below(3) === 0 ? 3 : 2);
+  // Each price has one spelling, because a high or a low may show either of two equal prices, such as 1.75 and 1.750.
+  const price = (level) => (level / 4).toFixed(level % 3 === 0 ? 3 : 2);
   const size = () => String(1 + random.below(9));
   const records = [];
   const first = (Math.floor(Date.now() / 60_000) - 3 * 1440) * MINUTE_US;
