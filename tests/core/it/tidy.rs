@@ -103,7 +103,7 @@ fn frameworks_are_used_only_in_allowed_crates() {
         ),
         ("tokio-rustls", &["cluster", "store", "runtime", "node"]),
         ("tonic", &["proto", "cluster", "bench", "cli", "runtime", "node"]),
-        ("tonic-types", &["node"]),
+        ("tonic-types", &["runtime", "node"]),
         ("tracing-subscriber", &["config", "runtime", "cli"]),
     ];
     // An extension has routes and subcommands of its own, but its rules know no framework.

@@ -146,8 +146,12 @@ async fn refresh_fetches_lost_updates() {
     cluster.settle().await;
     let mut guest = Guest::join(b, &format!("ticker:{symbol}")).await;
     publish(2).await;
-    let update = guest.next().await;
-    assert_eq!(update[4]["bid"], "2", "{update} after {}", guest.joined);
+    // The status of the first quote may still be on its way.
+    let mut update = guest.next().await;
+    if update[3] == "status" {
+        update = guest.next().await;
+    }
+    assert_eq!(update[4]["bid"], "2", "{update}");
     cluster.network.set_lossy(&a.id, &b.id, Lane::Publish, true);
     publish(3).await;
     publish(4).await;
@@ -158,6 +162,13 @@ async fn refresh_fetches_lost_updates() {
     let seqs: Vec<_> = answer["nodes"].as_array().unwrap().iter().map(seqs).collect();
     assert_eq!(seqs, [(json!(4), json!(4)), (json!(2), json!(4))], "{answer}");
     assert_eq!(answer["nodes"][0]["after"], answer["nodes"][1]["after"]);
-    assert_eq!([guest.next().await[4]["seq"].clone(), guest.next().await[4]["seq"].clone()], [3, 4]);
+
+    // A late worker conflates the two updates.
+    let first = guest.next().await;
+    if first[4]["n"] == 2 {
+        assert_eq!(first[4]["seq"], 4);
+    } else {
+        assert_eq!([&first[4]["seq"], &guest.next().await[4]["seq"]], [3, 4]);
+    }
     cluster.end().await;
 }

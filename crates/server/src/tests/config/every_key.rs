@@ -25,7 +25,7 @@ fn examples() -> ([String; 3], TempDir) {
         ("secret", "sixteen-bytes-or-more"),
         ("url", "http://127.0.0.1:1"),
         ("headers", "a: b"),
-        ("instruments", "symbol"),
+        ("instruments", "symbol,market\nA,unknown"),
         ("cert", &cert.pem()),
         ("key", &key.serialize_pem()),
     ] {
@@ -42,15 +42,20 @@ fn examples() -> ([String; 3], TempDir) {
 
 #[test]
 fn each_line_of_the_examples_is_required_or_changes_the_settings() {
-    // The address of a venue can contain a secret, so it is not printed.
-    let read = |text: &str| load(text, &[], &[]).map(|config| (config.venues.clone(), typed_values(config)));
+    // The addresses of feeds and their proxies can contain secrets, so they are not printed.
+    let comparable = |config: Config| (config.feeds.clone(), config.venues.clone(), typed_values(config));
+    let read = |text: &str| load(text, &[], &[]).map(comparable);
+    let mut without_effect = Vec::new();
     let (texts, _folder) = examples();
     for text in texts {
         let complete = Ok(read(&text).unwrap());
         for (index, line) in text.lines().enumerate().filter(|(_, line)| line.contains(" = ")) {
             let mut others: Vec<_> = text.lines().collect();
             others.remove(index);
-            assert!(read(&others.join("\n")) != complete, "{line} has no effect");
+            if read(&others.join("\n")) == complete {
+                without_effect.push(line.to_owned());
+            }
         }
     }
+    assert_eq!(without_effect, [""; 0]);
 }
