@@ -63,8 +63,7 @@ impl Cluster {
     fn new(seed: u64) -> Self {
         let mut random = fastrand::Rng::with_seed(seed);
         let policy = [Policy::Emptiest, Policy::RoundRobin, Policy::Random][random.usize(..3)];
-        let mut rule = BalanceRule::default();
-        rule.tolerance = 0;
+        let rule = BalanceRule { tolerance: 0, ..BalanceRule::default() };
         let now = Instant::now();
         Self { random, rule, policy, now, nodes: Vec::new(), starts: 0, connects: 0, moves: 0, moves_max: 0 }
     }

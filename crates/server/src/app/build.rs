@@ -116,7 +116,7 @@ impl App {
         let coap_addresses = device_ports.coap_addresses();
         let custom_addresses = custom_listeners.iter().map(|(set, bound)| (set.key(), bound.address)).collect();
         let development_key = DevelopmentKey::create(&config, &addresses);
-        let root = Tasks::new();
+        let root = Tasks::default();
         let plan = Plan {
             mode,
             config,

@@ -60,7 +60,7 @@ impl TestNode {
             .unwrap_or_else(|errors| panic!("{errors}"));
         // Another test in this process may have installed it already.
         let _ = rustls::crypto::ring::default_provider().install_default();
-        let app = App::build(config.clone()).await.unwrap();
+        let app = Box::pin(App::build(config.clone())).await.unwrap();
         let (addresses, stop) = (app.addresses(), app.stop_handle());
         let ended = TaskTracker::new().spawn(app.run());
         let node = Self { addresses, stop, ended, client: reqwest::Client::new(), config };

@@ -176,7 +176,7 @@ fn config_path(path: std::ffi::OsString) -> Result<PathBuf, &'static str> {
 /// Runs `tickwire config` with the settings that this program knows.
 pub fn run(args: Args, program: &Program) -> Outcome {
     match args.command {
-        Command::Default => output::print(&default_text(tickwire_server::EXTENSIONS)),
+        Command::Default => output::print(default_text(tickwire_server::EXTENSIONS)),
         Command::Check(args) => check(args, program),
         Command::Print(args) => {
             args.layers.warn_about_unused_file();

@@ -13,7 +13,8 @@ use super::Stop;
 use crate::metrics;
 
 /// A group of tasks that is cancelled and awaited as one. Groups form a tree: a group ends with its parent.
-#[derive(Clone, Debug)]
+/// The default group has none.
+#[derive(Clone, Debug, Default)]
 pub struct Tasks {
     tracker: TaskTracker,
     cancel: CancellationToken,
@@ -30,11 +31,6 @@ pub struct TaskCount {
 }
 
 impl Tasks {
-    /// A group without a parent.
-    pub fn new() -> Self {
-        Self { tracker: TaskTracker::new(), cancel: CancellationToken::new(), counts: Arc::default() }
-    }
-
     /// A child group, which can be ended alone and ends with this one.
     pub fn branch(&self) -> Self {
         Self { tracker: TaskTracker::new(), cancel: self.cancel.child_token(), counts: Arc::clone(&self.counts) }
@@ -168,7 +164,7 @@ mod tests {
 
     #[tokio::test]
     async fn panicking_task_is_counted_and_its_group_still_ends() {
-        let root = Tasks::new();
+        let root = Tasks::default();
         let branch = root.branch();
         branch.spawn("panics", async { panic!("on purpose") });
         let cancelled = branch.cancelled().clone();
@@ -181,7 +177,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn supervised_task_is_restarted_until_the_limit_then_the_node_fails() {
-        let (root, stop) = (Tasks::new(), Stop::default());
+        let (root, stop) = (Tasks::default(), Stop::default());
         root.supervise("fragile", &stop, || async { panic!("on purpose") });
         stop.drain_requested().await;
         assert!(stop.outcome().unwrap_err().to_string().contains("fragile"));
@@ -191,7 +187,7 @@ mod tests {
 
     #[tokio::test]
     async fn group_ends_with_its_parent_but_not_the_parent_with_it() {
-        let root = Tasks::new();
+        let root = Tasks::default();
         let branch = root.branch();
         branch.end().await;
         assert!(!root.cancelled().is_cancelled());

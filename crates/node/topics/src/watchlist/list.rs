@@ -92,7 +92,7 @@ struct Row {
 
 impl Drop for Watchlist {
     fn drop(&mut self) {
-        self.all.budget.give_back(self.len());
+        self.all.budget.give_back(self.symbol_count());
     }
 }
 
@@ -118,7 +118,7 @@ impl Watchlist {
         }
     }
 
-    pub fn len(&self) -> usize {
+    pub fn symbol_count(&self) -> usize {
         self.rows.len()
     }
 
@@ -131,7 +131,7 @@ impl Watchlist {
         let mut seen = HashSet::new();
         let new = names.filter(|name| !self.numbers.contains_key(*name) && seen.insert(*name));
         let new: Vec<_> = new.take(ROWS_MAX + 1).collect();
-        if self.len() + new.len() > ROWS_MAX {
+        if self.symbol_count() + new.len() > ROWS_MAX {
             return Err(WatchlistError::ListFull);
         }
         if let Some(long) = new.iter().find(|name| name.len() > NAME_BYTES_MAX) {
@@ -164,19 +164,19 @@ impl Watchlist {
 
     /// Returns how many of these symbols the list has had. Poll the list afterwards.
     pub fn remove<'a>(&mut self, names: impl Iterator<Item = &'a str>) -> usize {
-        let before = self.len();
+        let before = self.symbol_count();
         for number in names.filter_map(|name| self.numbers.remove(name)) {
             match self.rows.remove(number).sent {
                 Some(_) => self.removed.push(number),
                 None => self.unsent -= 1,
             }
         }
-        if self.len() < before {
+        if self.symbol_count() < before {
             self.changed.retain(|number| self.rows.contains(*number));
             self.ready.retain(|number| self.rows.contains(*number));
         }
-        self.all.budget.give_back(before - self.len());
-        before - self.len()
+        self.all.budget.give_back(before - self.symbol_count());
+        before - self.symbol_count()
     }
 
     /// Whether rows only wait for the client.

@@ -348,7 +348,7 @@ async fn forwarded_quote_is_not_forwarded_again() {
     let order = ForwardOrder { number: 1, first_unanswered: 1 };
     let request = wire::EncodedForward::new(sent.iter(), crate::Moment::now()).finish(order, 0, None);
     let answer = a.market.handle_request(&NodeId::new("b", 1), request).await;
-    let report: IngestReport = wire::decode_report(answer, 1).unwrap().into();
+    let report = wire::decode_report(answer, 1).unwrap();
     assert_eq!((report.accepted, codes(&report)), (0, vec![(0, "not_owner")]));
     assert!(report.rejected[0].rejection.retryable());
 }

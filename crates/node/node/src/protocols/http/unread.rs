@@ -133,7 +133,7 @@ mod tests {
             (Version::HTTP_11, 10, 0),
         ] {
             let (request, read) = request(version, pieces);
-            drop(discard_rest(request, &Tasks::new()));
+            drop(discard_rest(request, &Tasks::default()));
             settled().await;
             assert_eq!(read.load(Ordering::Relaxed), expected, "{version:?}, {pieces} pieces");
         }
@@ -142,7 +142,7 @@ mod tests {
     #[tokio::test]
     async fn handler_can_read_the_whole_body() {
         let (request, read) = request(Version::HTTP_2, 200);
-        let body = discard_rest(request, &Tasks::new()).into_body().collect().await.unwrap().to_bytes();
+        let body = discard_rest(request, &Tasks::default()).into_body().collect().await.unwrap().to_bytes();
         assert_eq!((body.len(), read.load(Ordering::Relaxed)), (200 * 1024, 201));
     }
 }

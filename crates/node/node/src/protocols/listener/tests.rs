@@ -26,7 +26,7 @@ impl TestPort {
             PortParts { limiter, tls: None, timeouts: HttpTimeouts { header: Duration::from_secs(10), keep_alive } };
         let router = Router::new().route("/", get(|| async { "hello" })).route("/endless", get(two_parts));
         let port = Arc::new(Port::new(PortKind::HTTP, listener, router, &parts));
-        let tasks = Tasks::new();
+        let tasks = Tasks::default();
         tasks.spawn("accept", serve(port, tasks.clone()));
         Self { address, tasks }
     }

@@ -117,7 +117,7 @@ impl Channel for WatchlistChannel {
 
 impl Drop for WatchlistChannel {
     fn drop(&mut self) {
-        let count = self.list.lock().len();
+        let count = self.list.lock().symbol_count();
         self.of_socket.usage.lock().rows -= count;
     }
 }
