@@ -25,14 +25,15 @@ export function routesIn(text, port) {
 }
 
 export function serverRoutes() {
-  const routers = sources("crates/server/src", ".rs").filter(({ text }) => /\b(axum|tonic)\b/.test(text));
+  const files = ["node", "extensions", "server"].flatMap((layer) => sources(`crates/${layer}`, ".rs"));
+  const routers = files.filter(({ text }) => /\b(axum|tonic)\b/.test(text));
   const code = routers.map(({ text }) => text).join("\n");
   const proto = sources("proto", ".proto").map(({ text }) => text).join("\n");
   // Sockets are not in the router: its fallback passes them to a module for each transport, or to an endpoint of an extension.
   const [fallback] = code.match(/^async fn serve_unrouted\(.*?^}/ms);
   return new Set([
     ...routers.flatMap(({ path, text }) => routesIn(text, path.includes("admin") ? "admin" : "public")),
-    ...[...captures(proto, /^\s*rpc (\w+)/gm), ...captures(code, /SERVICE_NAME, "(\w+)"\)/g)].map((method) => `grpc ${method}`),
+    ...[...captures(proto, /^\s*rpc (\w+)/gm), ...captures(code, /SERVICE(?:_NAME)?, "(\w+)"\)/g)].map((method) => `grpc ${method}`),
     ...captures(code, /(?:\bRoutes::new|\.add_service)\((\w+)/g).map((service) => `service ${service}`),
     ...captures(code, /^impl Endpoint for (\w+)/gm).map((type) => `endpoint ${type}`),
     ...captures(fallback, /\b([a-z_]+)::\w+\((?:[^()]|\([^()]*\))*\brequest\)/g).map((module) => `mount ${module}`),
