@@ -181,10 +181,26 @@ async fn credentials_never_leak() {
 
 #[tokio::test]
 async fn file_without_an_end_signs_no_token() {
-    for flag in ["--key", "--secret-file"] {
+    for (flag, limit) in [("--key", 4 << 20), ("--secret-file", 256 << 10)] {
         let mut token = tickwire_tests::command(tickwire_tests::binary());
         let output = token.args(["token", "--sub", "ann", flag, "/dev/zero"]).output().await.unwrap();
         let error = String::from_utf8_lossy(&output.stderr);
-        assert!(!output.status.success() && error.contains("/dev/zero: it has more than 262144 bytes"), "{error}");
+        assert!(
+            !output.status.success() && error.contains(&format!("/dev/zero: it has more than {limit} bytes")),
+            "{error}"
+        );
     }
+}
+
+#[tokio::test]
+async fn byte_order_mark_is_no_part_of_the_secret_that_signs_a_token() {
+    let server = Process::start(&["auth.anonymous={read = false}"]).await;
+    let secret = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&secret, format!("\u{feff}{TOKEN_SECRET}\r\n")).unwrap();
+
+    let mut command = server.cli(&["token", "--sub", "ann", "--allow", "*", "--secret-file"]);
+    let token = String::from_utf8(command.arg(secret.path()).output().await.unwrap().stdout).unwrap();
+
+    let request = server.client.get(server.url("/v1/quotes")).bearer_auth(token.trim());
+    assert_eq!(request.send().await.unwrap().status(), 200);
 }

@@ -96,7 +96,11 @@ impl<R: BufRead> JsonQuotes<R> {
                 return Err(io::Error::other(message));
             }
         }
-        Ok(Some((location, String::from_utf8_lossy(quote.text.trim_ascii()).into_owned())))
+
+        let Ok(text) = str::from_utf8(quote.text.trim_ascii()) else {
+            return Err(io::Error::other(format!("{location} is not UTF-8 text; save the file as UTF-8")));
+        };
+        Ok(Some((location, text.to_owned())))
     }
 
     fn skip_to_quote(&mut self) -> io::Result<Option<u8>> {

@@ -464,6 +464,8 @@ fn publish_reads_files_as_programs_and_people_write_them() {
     let (code, out, notes) = publish("crossed.csv", b"symbol,bid,ask\nA,2,1\n", &[]);
     assert_eq!((code, out.as_str()), (Some(0), "accepted 1, rejected 0\n"));
     assert!(notes.starts_with("line 2: the bid is above the ask"), "{notes}");
+    let (code, _, notes) = publish("latin.json", b"{\"symbol\":\"A\",\"trade\":\"\xc41\",\"last\":1}\n", &[]);
+    assert!(code == Some(1) && notes.contains("line 1 is not UTF-8 text"), "{notes}");
     let (code, out, notes) = publish("empty.csv", b"", &[]);
     assert_eq!((code, out.as_str()), (Some(1), ""));
     assert!(notes.contains("no quotes"), "{notes}");

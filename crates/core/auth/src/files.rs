@@ -2,7 +2,8 @@
 
 use std::{io, path::Path};
 
-pub use tickwire_trust::read_bounded;
+use tickwire_trust::read_bounded;
+pub use tickwire_trust::read_pem;
 
 use crate::jwks::JWKS_BYTES_MAX;
 

@@ -65,8 +65,16 @@ pub enum KeyError {
     /// The file contains no public key in PEM.
     #[error("contains no -----BEGIN PUBLIC KEY-----; create a public key with: openssl pkey -in private.pem -pubout")]
     NoPublicKey,
+    /// A section of the file has another type, or does not begin a line.
+    #[error(
+        "has a section that does not begin with -----BEGIN PUBLIC KEY----- at the start of a line; remove any \
+         indentation or byte order mark before it, or convert the key: openssl pkey -pubin -in public.pem"
+    )]
+    OtherSection,
     /// The file contains no private key in PEM.
-    #[error("contains no -----BEGIN PRIVATE KEY-----; create a key with: openssl genpkey -algorithm ed25519")]
+    #[error(
+        "contains no -----BEGIN PRIVATE KEY----- without a passphrase; create a key with: openssl genpkey -algorithm ed25519"
+    )]
     NoPrivateKey,
     /// The private key has the format of RFC 5915.
     #[error("contains an EC PRIVATE KEY; convert it to PKCS #8: openssl pkcs8 -topk8 -nodes -in private.pem")]

@@ -3,7 +3,8 @@
 use ring::{rand::SystemRandom, signature};
 use rustls::pki_types::pem::{self, SectionKind};
 use x509_cert::{
-    der::{Decode as _, asn1::UintRef},
+    Certificate,
+    der::{Decode as _, Encode as _, asn1::UintRef},
     spki::{ObjectIdentifier, SubjectPublicKeyInfoRef},
 };
 
@@ -17,30 +18,46 @@ fn sections(text: &[u8]) -> Result<Vec<(SectionKind, Vec<u8>)>, KeyError> {
         match pem::from_buf(&mut rest) {
             Ok(Some(section)) => found.push(section),
             Ok(None) => return Ok(found),
-            Err(_) => return Err(KeyError::Damaged("a section has no end, or is not valid base64")),
+            Err(_) => {
+                return Err(KeyError::Damaged(
+                    "a section has no end, has lost its line breaks, or is not valid base64",
+                ));
+            }
         }
     }
 }
 
-/// Reads all public keys of a file. During a key rotation, a file contains both the old and the new key.
+/// Reads all public keys of a file. During a key rotation, a file contains both the old and the new key, so a section
+/// that would be skipped is an error.
 pub(super) fn public_keys(text: &[u8]) -> Result<Vec<VerifyKey>, KeyError> {
+    let sections = sections(text)?;
+    let is_listed = |key: &[u8]| sections.iter().any(|(kind, der)| *kind == SectionKind::PublicKey && der == key);
     let mut keys = Vec::new();
-    let mut has_certificate = false;
-    for (kind, der) in sections(text)? {
+    for (kind, der) in &sections {
         match kind {
-            SectionKind::PublicKey => keys.push(public_key(&der)?),
+            SectionKind::PublicKey => keys.push(public_key(der)?),
             SectionKind::PrivateKey | SectionKind::RsaPrivateKey | SectionKind::EcPrivateKey => {
                 return Err(KeyError::Private);
             }
-            SectionKind::Certificate => has_certificate = true,
-            _ => {}
+            // Without `-noout`, `openssl x509 -pubkey` writes the certificate after its key.
+            SectionKind::Certificate if key_of_certificate(der).is_some_and(|key| is_listed(&key)) => {}
+            SectionKind::Certificate => return Err(KeyError::Certificate),
+            _ => return Err(KeyError::OtherSection),
         }
     }
-    match keys.is_empty() {
-        false => Ok(keys),
-        true if has_certificate => Err(KeyError::Certificate),
-        true => Err(KeyError::NoPublicKey),
+
+    // The parser passes over unknown types, and over sections that do not begin a line.
+    if String::from_utf8_lossy(text).matches("-----BEGIN").count() > sections.len() {
+        return Err(KeyError::OtherSection);
     }
+    if keys.is_empty() {
+        return Err(KeyError::NoPublicKey);
+    }
+    Ok(keys)
+}
+
+fn key_of_certificate(der: &[u8]) -> Option<Vec<u8>> {
+    Certificate::from_der(der).ok()?.tbs_certificate().subject_public_key_info().to_der().ok()
 }
 
 const RSA: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.1.1");

@@ -10,7 +10,7 @@ use rustls::{
     pki_types::{PrivateKeyDer, ServerName, pem::PemObject as _},
     server::{ParsedCertificate, WebPkiClientVerifier},
 };
-use tickwire_trust::{BadAuthority, PEM_BYTES_MAX, parse_authorities, parse_certificates, read_bounded};
+use tickwire_trust::{BadAuthority, parse_authorities, parse_certificates, read_pem};
 use tokio::time::MissedTickBehavior;
 use tokio_rustls::{TlsAcceptor, TlsConnector, client, server};
 
@@ -202,7 +202,7 @@ impl LoadedFiles {
 }
 
 fn read((setting, file): (&'static str, &std::path::PathBuf)) -> Result<Vec<u8>, TlsError> {
-    read_bounded(file, PEM_BYTES_MAX).map_err(|cause| TlsError::Unreadable { setting, file: name(file), cause })
+    read_pem(file).map_err(|cause| TlsError::Unreadable { setting, file: name(file), cause })
 }
 
 fn invalid((setting, file): (&'static str, &std::path::PathBuf), cause: &impl ToString) -> TlsError {

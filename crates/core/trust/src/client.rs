@@ -17,7 +17,7 @@ use rustls::{
 
 use crate::{
     authorities::{BadAuthority, parse_authorities, parse_certificates, system_authorities},
-    files::{PEM_BYTES_MAX, read_bounded},
+    files::read_pem,
 };
 
 /// The files of an outbound connection.
@@ -150,9 +150,7 @@ pub fn offering_http2(mut config: ClientConfig) -> ClientConfig {
 
 impl PemFile {
     fn read(path: &Path) -> Result<Self, TlsError> {
-        let bytes = read_bounded(path, PEM_BYTES_MAX).map_err(|error| unusable(path, error))?;
-        // The comments between the blocks of PEM may have any encoding.
-        let pem = encoding_rs::UTF_8.decode(&bytes).0.as_bytes().to_vec();
+        let pem = read_pem(path).map_err(|error| unusable(path, error))?;
         Ok(Self { path: path.to_owned(), pem })
     }
 }

@@ -30,6 +30,16 @@ pub fn read_text(path: &Path, bytes_max: u64) -> io::Result<String> {
     decode_text(&read_bounded(path, bytes_max)?)
 }
 
+/// Reads a file in PEM, as UTF-8. Unlike in other texts, the comments between its sections may have any encoding.
+///
+/// # Errors
+/// Those of [`read_bounded`].
+pub fn read_pem(path: &Path) -> io::Result<Vec<u8>> {
+    let bytes = read_bounded(path, PEM_BYTES_MAX)?;
+    // A chain is often made by joining files, each with its own byte order mark.
+    Ok(encoding_rs::UTF_8.decode(&bytes).0.replace('\u{feff}', "").into_bytes())
+}
+
 /// Decodes UTF-8, or UTF-16 that begins with a byte order mark. The mark is removed.
 ///
 /// # Errors
@@ -56,6 +66,13 @@ mod tests {
         for bytes in [TEXT.into(), marked.clone().into(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)] {
             assert_eq!(decode_text(&bytes).unwrap(), TEXT);
         }
+    }
+
+    #[test]
+    fn joined_pem_files_lose_all_their_marks() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, b"\xef\xbb\xbfone\nZ\xfcrich\n\xef\xbb\xbftwo\n").unwrap();
+        assert_eq!(read_pem(file.path()).unwrap(), "one\nZ\u{fffd}rich\ntwo\n".as_bytes());
     }
 
     #[test]

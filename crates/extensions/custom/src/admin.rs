@@ -14,7 +14,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use tickwire_node::{
-    operate::observe::Observer,
+    operate::observe::AdminState,
     protocols::{http::body, problem::HttpProblem},
 };
 use tickwire_runtime::telemetry::truncated;
@@ -49,13 +49,13 @@ struct NodeResult {
     message: Option<String>,
 }
 
-pub(super) fn routes(code: Option<Arc<CustomCode>>) -> Router<Arc<Observer>> {
+pub(super) fn routes(code: Option<Arc<CustomCode>>) -> Router<Arc<AdminState>> {
     Router::new().route("/calls/{name}", post(run)).route_layer(Extension(code))
 }
 
 /// A call can do anything that the program can, so it needs an API key even on loopback.
 async fn run(
-    State(state): State<Arc<Observer>>,
+    State(state): State<Arc<AdminState>>,
     Extension(code): Extension<Option<Arc<CustomCode>>>,
     Path(name): Path<String>,
     params: Result<Query<CallParams>, QueryRejection>,

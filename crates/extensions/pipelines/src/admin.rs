@@ -10,7 +10,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tickwire_market::parse_ts;
 use tickwire_node::{
-    operate::observe::Observer,
+    operate::observe::AdminState,
     protocols::{http::body, problem::HttpProblem},
 };
 use tickwire_pubsub::requests::NodeAnswer;
@@ -34,12 +34,12 @@ struct Order {
     to: String,
 }
 
-pub(super) fn routes(pipelines: Arc<Pipelines>) -> Router<Arc<Observer>> {
+pub(super) fn routes(pipelines: Arc<Pipelines>) -> Router<Arc<AdminState>> {
     Router::new().route("/rewind", post(run)).route_layer(Extension(pipelines))
 }
 
 async fn run(
-    State(state): State<Arc<Observer>>,
+    State(state): State<Arc<AdminState>>,
     Extension(pipelines): Extension<Arc<Pipelines>>,
     headers: HeaderMap,
     body: Body,

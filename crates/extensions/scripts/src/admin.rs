@@ -14,7 +14,7 @@ use serde::Deserialize;
 use serde_json::json;
 use tickwire_logic::{FILE_BYTES_MAX, Percentage, VersionId, is_name};
 use tickwire_node::{
-    operate::{admin::no_store, observe::Observer},
+    operate::{admin::no_store, observe::AdminState},
     protocols::{http::body, problem::HttpProblem},
 };
 use tickwire_runtime::{telemetry, telemetry::truncated};
@@ -40,10 +40,10 @@ struct ChangeRequest {
     params: Params,
 }
 
-impl FromRequestParts<Arc<Observer>> for ChangeRequest {
+impl FromRequestParts<Arc<AdminState>> for ChangeRequest {
     type Rejection = HttpProblem;
 
-    async fn from_request_parts(parts: &mut Parts, state: &Arc<Observer>) -> Result<Self, HttpProblem> {
+    async fn from_request_parts(parts: &mut Parts, state: &Arc<AdminState>) -> Result<Self, HttpProblem> {
         let operator = state.settings.load().auth.identify_request(&parts.headers).await?;
         operator.may_administer()?;
 
@@ -62,7 +62,7 @@ impl FromRequestParts<Arc<Observer>> for ChangeRequest {
     }
 }
 
-pub(super) fn routes(scripts: Arc<Scripts>) -> Router<Arc<Observer>> {
+pub(super) fn routes(scripts: Arc<Scripts>) -> Router<Arc<AdminState>> {
     Router::new()
         .route("/logic", get(list))
         .route("/logic/{name}", post(push).delete(remove))

@@ -13,11 +13,8 @@ use rustls::{
     pki_types::{CertificateDer, PrivateKeyDer, pem, pem::PemObject as _},
     sign::CertifiedKey,
 };
-use tickwire_auth::files::read_bounded;
+use tickwire_auth::files::read_pem;
 use tickwire_cluster::Validity;
-
-/// Certificate chains have a few kilobytes. A larger file is probably a mistake.
-const FILE_BYTES_MAX: u64 = 1024 * 1024;
 
 /// `[listen.tls]`: the PEM files for TLS.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -164,7 +161,7 @@ pub fn provider() -> Arc<CryptoProvider> {
 
 pub fn read(setting: &'static str, file: &Path) -> Result<Vec<u8>, IdentityError> {
     let unreadable = |cause| IdentityError::Unreadable { setting, file: file.to_owned(), cause };
-    read_bounded(file, FILE_BYTES_MAX).map_err(unreadable)
+    read_pem(file).map_err(unreadable)
 }
 
 fn damaged(error: &pem::Error) -> String {

@@ -15,7 +15,7 @@ use tickwire_runtime::{lifecycle::deadline::Deadline, saved_rows::SavedRows};
 
 use crate::{
     Node,
-    operate::observe::{Observable, Observer},
+    operate::observe::{AdminState, Observable},
     protocols::{http::AddedRoutes, listener::Port},
 };
 
@@ -28,7 +28,8 @@ pub struct Registry {
     pub grpc: Vec<Router>,
     /// The full names of the gRPC services for which the health service reports the node's readiness.
     pub grpc_services: Vec<&'static str>,
-    pub admin: Vec<Router<Arc<Observer>>>,
+    /// Routes of the admin port, which checks the admin key before it calls them.
+    pub admin: Vec<Router<Arc<AdminState>>>,
     pub rows: Vec<Box<dyn SavedRows>>,
 }
 

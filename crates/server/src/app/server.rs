@@ -11,7 +11,7 @@ use tickwire_market::bars::BarsWorkers;
 use tickwire_node::{
     Node,
     extension::{Extension, Phase, Registry},
-    operate::observe::{Departures, MemoryHistory, Observer},
+    operate::observe::{AdminState, Departures, MemoryHistory},
     protocols::{feeds::RunningFeeds, http::longpoll::RemotePolls},
 };
 use tickwire_runtime::opaque::Opaque;
@@ -27,7 +27,7 @@ pub(crate) struct Server {
     pub(super) extensions: Vec<Arc<dyn Extension>>,
     pub(super) feeds: Arc<Opaque<RunningFeeds>>,
     pub(crate) remote_polls: Arc<RemotePolls>,
-    pub(super) observer: Arc<Observer>,
+    pub(super) observer: Arc<AdminState>,
     pub(super) development_key: Option<DevKey>,
     pub(super) program: Arc<Program>,
     /// `None` if the program adds nothing.
@@ -51,7 +51,7 @@ impl Server {
         node.persistence.set_rows(saved_rows(&node).into_iter().chain(take(&mut registry.rows)).collect());
         let extensions = take(&mut registry.extensions);
         let feeds = Arc::new(RunningFeeds::new(&node).into());
-        let observer = Arc::new(Observer {
+        let observer = Arc::new(AdminState {
             node: Arc::clone(&node),
             feeds: Arc::clone(&feeds),
             extensions: extensions.iter().map(|extension| Arc::clone(extension) as _).collect(),

@@ -8,7 +8,7 @@ use std::{
 use serde_json::{Value, json};
 use tickwire_auth::{Grant, Pattern, Signer, SigningKey, TokenAlgorithm, mint_with_claims, unix_now};
 use tickwire_config::{DevKey, JwtConfig, Secret};
-use tickwire_trust::read_bounded;
+use tickwire_trust::{read_pem, read_text};
 
 use crate::{
     config::ConfigArgs,
@@ -118,8 +118,7 @@ fn algorithm(text: &str) -> Result<TokenAlgorithm, String> {
 
 fn private_key(path: &Path, algorithm: Option<TokenAlgorithm>) -> Result<SigningKey, Failure> {
     let wrong = |why: String| Failure::usage(format!("--key: {why}"));
-    let text = read_bounded(path, FILE_BYTES_MAX)
-        .map_err(|error| wrong(format!("cannot read {}: {error}", path.display())))?;
+    let text = read_pem(path).map_err(|error| wrong(format!("cannot read {}: {error}", path.display())))?;
     let key = SigningKey::from_pem(&text).map_err(|fault| wrong(format!("{} {fault}", path.display())))?;
     match algorithm {
         Some(expected) if expected != key.algorithm() => Err(wrong(format!(
@@ -135,8 +134,7 @@ fn private_key(path: &Path, algorithm: Option<TokenAlgorithm>) -> Result<Signing
 pub fn secret(layers: &ConfigArgs, secret_file: Option<&Path>, url: &Url) -> Result<JwtConfig, Failure> {
     let mut jwt = layers.clone().load()?.auth.jwt;
     if let Some(path) = secret_file {
-        let text = read_bounded(path, FILE_BYTES_MAX)
-            .and_then(|bytes| String::from_utf8(bytes).map_err(std::io::Error::other))
+        let text = read_text(path, FILE_BYTES_MAX)
             .map_err(|error| Failure::usage(format!("--secret-file: cannot read {}: {error}", path.display())))?;
         jwt.hs256_secret = Some(Secret::new(text.trim_end_matches(['\n', '\r'])));
     }

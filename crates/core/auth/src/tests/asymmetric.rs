@@ -127,6 +127,27 @@ fn kid_selects_key() {
 }
 
 #[test]
+fn second_key_of_a_file_is_never_skipped() {
+    let first = text("rsa.pub.pem");
+    let second = text("ed25519.pub.pem");
+    for contents in [
+        format!("{first}\u{feff}{second}"),
+        format!("{}{second}", first.trim_end()),
+        format!("{first}  {}", second.replace('\n', "\n  ")),
+        format!("{first}{}", second.replace("PUBLIC KEY", "RSA PUBLIC KEY")),
+        format!("{second}{}", text("cert.pem")),
+    ] {
+        assert!(pem::public_keys(contents.as_bytes()).is_err(), "{contents}");
+    }
+}
+
+#[test]
+fn certificate_may_follow_its_own_key() {
+    let contents = text("p256.pub.pem") + &text("cert.pem");
+    assert_eq!(pem::public_keys(contents.as_bytes()).unwrap().len(), 1);
+}
+
+#[test]
 fn unusable_key_files_are_explained() {
     let check = |contents: &str, says: &str| {
         let error = pem::public_keys(contents.as_bytes()).map(drop).unwrap_err().to_string();

@@ -25,7 +25,7 @@ fn examples() -> ([String; 3], TempDir) {
         ("secret", "sixteen-bytes-or-more"),
         ("url", "http://127.0.0.1:1"),
         ("headers", "a: b"),
-        ("instruments", "symbol,market\nA,unknown"),
+        ("instruments", "our_name\nA"),
         ("cert", &cert.pem()),
         ("key", &key.serialize_pem()),
     ] {

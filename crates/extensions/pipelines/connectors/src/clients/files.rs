@@ -1,14 +1,19 @@
 //! Reads the files with passwords and certificates.
 
-use std::path::Path;
+use std::{io, path::Path};
 
-use tickwire_trust::{PEM_BYTES_MAX, decode_text, read_bounded};
+use tickwire_trust::{PEM_BYTES_MAX, read_pem, read_text};
 
 use crate::{BrokerError, Credentials, ErrorKind};
 
+/// Reads a file in PEM.
 pub(super) async fn read(file: &Path) -> Result<Vec<u8>, BrokerError> {
+    read_with(file, read_pem).await
+}
+
+async fn read_with<T: Send + 'static>(file: &Path, read: fn(&Path) -> io::Result<T>) -> Result<T, BrokerError> {
     let path = file.to_owned();
-    let reading = tokio::task::spawn_blocking(move || read_bounded(&path, PEM_BYTES_MAX));
+    let reading = tokio::task::spawn_blocking(move || read(&path));
     reading.await.unwrap_or_else(|error| Err(error.into())).map_err(|error| unusable(file, error))
 }
 
@@ -17,7 +22,7 @@ pub(super) async fn password(credentials: &Credentials) -> Result<String, Broker
 }
 
 pub(super) async fn secret(file: &Path) -> Result<String, BrokerError> {
-    let text = decode_text(&read(file).await?).map_err(|error| unusable(file, error))?;
+    let text = read_with(file, |path| read_text(path, PEM_BYTES_MAX)).await?;
     Ok(text.trim_end_matches(['\n', '\r']).to_owned())
 }
 

@@ -11,7 +11,7 @@ use axum::{
 use serde::Deserialize;
 use tickwire_storage::stored_data::export_stream;
 
-use crate::{operate::observe::Observer, protocols::problem::HttpProblem};
+use crate::{operate::observe::AdminState, protocols::problem::HttpProblem};
 
 #[derive(Debug, Deserialize)]
 pub(super) struct ExportParams {
@@ -21,7 +21,7 @@ pub(super) struct ExportParams {
 }
 
 pub(super) async fn download(
-    State(state): State<Arc<Observer>>,
+    State(state): State<Arc<AdminState>>,
     params: Result<Query<ExportParams>, QueryRejection>,
 ) -> Result<Response, HttpProblem> {
     let Query(params) = params.map_err(|error| HttpProblem::bad_request("invalid_params", error.body_text()))?;

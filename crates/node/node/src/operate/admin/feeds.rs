@@ -5,14 +5,14 @@ use std::sync::Arc;
 use serde_json::Value;
 
 use super::LOAD_TIMEOUT;
-use crate::operate::observe::{Observer, Row, ViewQuery, rows::feed_row};
+use crate::operate::observe::{AdminState, Row, ViewQuery, rows::feed_row};
 
 /// Enough rows for ten feeds on a hundred nodes.
 const ROWS_MAX: usize = 1_000;
 
 /// The feeds of this node. For a feed on standby, `runner` has its state on the node that runs it, or `null` if no such
 /// node has responded.
-pub(super) async fn describe(state: &Arc<Observer>) -> Vec<Row> {
+pub(super) async fn describe(state: &Arc<AdminState>) -> Vec<Row> {
     let feeds = state.feeds.status();
     let others = if feeds.iter().any(|feed| feed.is_standby) { of_cluster(state).await } else { None };
     let mut rows = Vec::new();
@@ -33,7 +33,7 @@ pub(super) async fn describe(state: &Arc<Observer>) -> Vec<Row> {
     rows
 }
 
-async fn of_cluster(state: &Arc<Observer>) -> Option<Vec<Row>> {
+async fn of_cluster(state: &Arc<AdminState>) -> Option<Vec<Row>> {
     let query = ViewQuery::new(state.views().find(|view| view.name == "feeds")?, None, ROWS_MAX).ok()?;
     Some(tokio::time::timeout(LOAD_TIMEOUT, state.observe(&query, None)).await.ok()?.rows)
 }

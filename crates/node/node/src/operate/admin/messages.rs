@@ -20,7 +20,7 @@ use tickwire_topics::reading::{Form, ReadError, streams::StreamSubscription};
 use tokio::time::{Instant, timeout_at};
 
 use crate::{
-    operate::observe::Observer,
+    operate::observe::AdminState,
     protocols::{http::compression, problem::HttpProblem},
 };
 
@@ -36,7 +36,7 @@ const TOPICS_MAX: usize = 5;
 
 /// Sends a JSON object for each message, one on each line.
 pub(super) async fn follow(
-    State(state): State<Arc<Observer>>,
+    State(state): State<Arc<AdminState>>,
     Extension(operator): Extension<Principal>,
     params: Result<Query<Vec<(String, String)>>, QueryRejection>,
 ) -> Result<Response, HttpProblem> {

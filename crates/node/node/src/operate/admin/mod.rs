@@ -30,7 +30,7 @@ use tickwire_runtime::{
 };
 
 use crate::{
-    operate::observe::{Observer, is_ready},
+    operate::observe::{AdminState, is_ready},
     protocols::{
         http::{compression::ContentCoding, page, path},
         problem,
@@ -42,7 +42,7 @@ use crate::{
 const LOAD_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The router of the admin port. Empty path segments are ignored, as on the public port.
-pub fn router(state: Arc<Observer>, added: Vec<Router<Arc<Observer>>>) -> Router {
+pub fn router(state: Arc<AdminState>, added: Vec<Router<Arc<AdminState>>>) -> Router {
     let with_key = added.into_iter().fold(routes(), Router::merge);
     let with_key = with_key.route_layer(from_fn_with_state(Arc::clone(&state), require_admin_key));
     let routes = with_key.merge(routes_without_key()).method_not_allowed_fallback(problem::wrong_method);
@@ -52,7 +52,7 @@ pub fn router(state: Arc<Observer>, added: Vec<Router<Arc<Observer>>>) -> Router
 }
 
 /// Probes, metrics, and the files of the page that asks for the key.
-fn routes_without_key() -> Router<Arc<Observer>> {
+fn routes_without_key() -> Router<Arc<AdminState>> {
     Router::new()
         .route("/", get(page::admin_index))
         .route("/assets/{*name}", get(page::admin_asset))
@@ -62,7 +62,7 @@ fn routes_without_key() -> Router<Arc<Observer>> {
         .route("/metrics", get(metrics))
 }
 
-fn routes() -> Router<Arc<Observer>> {
+fn routes() -> Router<Arc<AdminState>> {
     let router = Router::new();
     #[cfg(heap_profile)]
     let router = router.route("/debug/heap", get(heap::profile));
@@ -89,7 +89,7 @@ async fn compress(request: Request, next: Next) -> Response {
 /// Requires an admin key. Loopback is no exception, because other users, sidecars and the operator's own browser reach
 /// it too. The route gets the key's `Principal` as an extension of the request.
 async fn require_admin_key(
-    State(state): State<Arc<Observer>>,
+    State(state): State<Arc<AdminState>>,
     mut request: Request,
     next: Next,
 ) -> Result<Response, HttpProblem> {
@@ -100,21 +100,21 @@ async fn require_admin_key(
 }
 
 /// Only fails for problems that a restart solves, so it never depends on other nodes.
-async fn alive(State(state): State<Arc<Observer>>) -> Response {
+async fn alive(State(state): State<Arc<AdminState>>) -> Response {
     checked(
         &[Check::new("workers", (!state.workers.is_healthy()).then(|| "a socket worker has ended".to_owned()))],
         false,
     )
 }
 
-async fn startup(State(state): State<Arc<Observer>>) -> Response {
+async fn startup(State(state): State<Arc<AdminState>>) -> Response {
     checked(
         &[Check::new("startup", (!state.lifecycle.health.is_started()).then(|| "still starting".to_owned()))],
         false,
     )
 }
 
-async fn ready(State(state): State<Arc<Observer>>, request: Request) -> Response {
+async fn ready(State(state): State<Arc<AdminState>>, request: Request) -> Response {
     let verbose = request
         .uri()
         .query()
@@ -141,13 +141,13 @@ fn checked(checks: &[Check], verbose: bool) -> Response {
         .into_response()
 }
 
-async fn metrics(State(state): State<Arc<Observer>>) -> Response {
+async fn metrics(State(state): State<Arc<AdminState>>) -> Response {
     let headers =
         [(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8"), (header::CACHE_CONTROL, "no-store")];
     (headers, state.metrics()).into_response()
 }
 
-async fn describe_cluster(State(state): State<Arc<Observer>>) -> Response {
+async fn describe_cluster(State(state): State<Arc<AdminState>>) -> Response {
     let report = state.mode.report();
     let health = state.cluster_health();
     let pending = settling::pending(&state);
@@ -184,7 +184,7 @@ async fn describe_cluster(State(state): State<Arc<Observer>>) -> Response {
 }
 
 /// Describes a member. The load is missing if the member does not answer.
-fn member_json(state: &Observer, member: &MemberReport, load: Option<NodeLoad>) -> serde_json::Value {
+fn member_json(state: &AdminState, member: &MemberReport, load: Option<NodeLoad>) -> serde_json::Value {
     let is_self = member.node == *state.peers.local();
     let draining = is_self && state.lifecycle.health.is_draining();
     let link = member.link.as_ref().map(|link| {
@@ -214,7 +214,7 @@ fn member_json(state: &Observer, member: &MemberReport, load: Option<NodeLoad>) 
     })
 }
 
-async fn store(State(state): State<Arc<Observer>>) -> Result<Response, HttpProblem> {
+async fn store(State(state): State<Arc<AdminState>>) -> Result<Response, HttpProblem> {
     let described = state.persistence.describe(&state.peers.view()).await;
     let mut described = described.map_err(|error| store_problem(&error))?;
     let Check { problem, note, .. } = state.history_health().check();
@@ -229,7 +229,7 @@ fn store_problem(error: &tickwire_store::StoreError) -> HttpProblem {
     HttpProblem::new(StatusCode::SERVICE_UNAVAILABLE, "store_unavailable", title, format!("{error}."))
 }
 
-async fn memory(State(state): State<Arc<Observer>>) -> Response {
+async fn memory(State(state): State<Arc<AdminState>>) -> Response {
     let resident = telemetry::resident_bytes();
     let connections = state.workers.connections();
     let parts = state.memory_parts();
@@ -245,7 +245,7 @@ async fn memory(State(state): State<Arc<Observer>>) -> Response {
     }))
 }
 
-async fn tasks(State(state): State<Arc<Observer>>) -> Response {
+async fn tasks(State(state): State<Arc<AdminState>>) -> Response {
     let runtime = tokio::runtime::Handle::current().metrics();
     let tasks: serde_json::Map<_, _> = state
         .lifecycle
@@ -263,7 +263,7 @@ async fn tasks(State(state): State<Arc<Observer>>) -> Response {
     }))
 }
 
-async fn drain(State(state): State<Arc<Observer>>) -> Response {
+async fn drain(State(state): State<Arc<AdminState>>) -> Response {
     let DrainConfig { delay, spread, deadline } = state.settings.load().config.drain;
     tracing::info!("drain requested over the admin port");
     state.lifecycle.stop.drain();

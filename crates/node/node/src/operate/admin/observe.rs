@@ -14,7 +14,7 @@ use tickwire_runtime::telemetry::truncated;
 
 use super::no_store;
 use crate::{
-    operate::observe::{Observed, Observer, ViewQuery},
+    operate::observe::{AdminState, Observed, ViewQuery},
     protocols::{http::limit, problem::HttpProblem},
 };
 
@@ -37,7 +37,7 @@ pub(super) struct ViewParams {
 }
 
 pub(super) async fn show(
-    State(state): State<Arc<Observer>>,
+    State(state): State<Arc<AdminState>>,
     Path(view): Path<String>,
     params: Result<Query<ViewParams>, QueryRejection>,
 ) -> Result<Response, HttpProblem> {
@@ -64,7 +64,7 @@ pub(super) async fn show(
 
 /// Closes a socket, which the client may open again.
 pub(super) async fn disconnect(
-    State(state): State<Arc<Observer>>,
+    State(state): State<Arc<AdminState>>,
     Path((node, socket)): Path<(String, String)>,
 ) -> Result<Response, HttpProblem> {
     let unknown = || HttpProblem::not_found("no_such_socket", format!("There is no socket {:?}.", truncated(&socket)));

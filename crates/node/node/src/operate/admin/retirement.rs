@@ -11,10 +11,10 @@ use serde_json::json;
 use tickwire_runtime::{telemetry, telemetry::truncated};
 
 use super::{no_store, store_problem};
-use crate::{operate::observe::Observer, protocols::problem::HttpProblem};
+use crate::{operate::observe::AdminState, protocols::problem::HttpProblem};
 
 /// Begins the retirement, unless it has begun, and says how far it has come.
-pub(super) async fn retire(State(state): State<Arc<Observer>>) -> Result<Response, HttpProblem> {
+pub(super) async fn retire(State(state): State<Arc<AdminState>>) -> Result<Response, HttpProblem> {
     let departure = &state.lifecycle.departure;
     if !departure.is_retirement() {
         if let Some(reason) = obstacle(&state) {
@@ -27,11 +27,11 @@ pub(super) async fn retire(State(state): State<Arc<Observer>>) -> Result<Respons
     Ok(show_progress(&state))
 }
 
-pub(super) async fn progress(State(state): State<Arc<Observer>>) -> Response {
+pub(super) async fn progress(State(state): State<Arc<AdminState>>) -> Response {
     show_progress(&state)
 }
 
-fn show_progress(state: &Observer) -> Response {
+fn show_progress(state: &AdminState) -> Response {
     let departure = &state.lifecycle.departure;
     let (progress, problem) = match departure.retirement() {
         Some(Ok(())) => ("retired", None),
@@ -43,7 +43,7 @@ fn show_progress(state: &Observer) -> Response {
     no_store(json!({"node": node, "state": progress, "waiting_for": departure.unfinished(), "problem": problem}))
 }
 
-fn obstacle(state: &Observer) -> Option<&'static str> {
+fn obstacle(state: &AdminState) -> Option<&'static str> {
     if state.settings.load().is_edge() {
         Some("An edge node has nothing to hand over; stop it when tickwire_edge_queue_messages is 0.")
     } else if !state.lifecycle.health.is_started() || state.lifecycle.health.is_draining() {
@@ -56,7 +56,7 @@ fn obstacle(state: &Observer) -> Option<&'static str> {
 }
 
 pub(super) async fn forget(
-    State(state): State<Arc<Observer>>,
+    State(state): State<Arc<AdminState>>,
     Path(node): Path<String>,
 ) -> Result<Response, HttpProblem> {
     if state.persistence.forget_node(&node).await.map_err(|error| store_problem(&error))? {

@@ -8,10 +8,10 @@ use tickwire_runtime::{
 };
 use tickwire_storage::persistence::{HistoryFault, HistoryHealth};
 
-use super::Observer;
+use super::AdminState;
 use crate::protocols::feeds::NodeFeedStatus;
 
-impl Observer {
+impl AdminState {
     /// All checks, in a stable order.
     pub fn checks(&self) -> Vec<Check> {
         let settings = self.settings.load();

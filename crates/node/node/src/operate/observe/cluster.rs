@@ -25,7 +25,7 @@ use tickwire_runtime::cluster::{
 use tickwire_topics::events;
 
 use super::{
-    Observer, Row, ViewQuery,
+    AdminState, Row, ViewQuery,
     slow::mark_slow,
     sort,
     table::{matches, merge},
@@ -42,7 +42,7 @@ pub struct Observed {
     pub missing: Vec<(String, &'static str)>,
 }
 
-impl Observer {
+impl AdminState {
     /// Answers the requests of other nodes, and follows the members of the cluster.
     pub fn register(self: &Arc<Self>, handlers: &mut Handlers) {
         let observer = Arc::clone(self);

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use serde_json::json;
 use tickwire_pubsub::{Member, MemberState, NodeId, View};
 
-use super::{Observer, Row, rows::row};
+use super::{AdminState, Row, rows::row};
 
 /// How long a node is listed after it was lost, and after it has stopped on purpose.
 const LOST_LISTED: Duration = Duration::from_mins(10);
@@ -27,7 +27,7 @@ struct LastSeen {
     left_at: Option<Instant>,
 }
 
-impl Observer {
+impl AdminState {
     /// Must be called for every change of the membership, or a node that was a member only briefly would have no row.
     pub fn view_changed(&self, view: &View) {
         self.departures.update(view.members(), |node| self.mode.has_said_goodbye(node), Instant::now());

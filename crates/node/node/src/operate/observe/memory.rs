@@ -12,7 +12,7 @@ use tickwire_runtime::{memory, memory::ResidentMemory, metrics, telemetry, telem
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
-use super::Observer;
+use super::AdminState;
 
 /// How often the memory is measured, and how many measurements show its growth.
 const INTERVAL: Duration = Duration::from_secs(10);
@@ -79,7 +79,7 @@ impl MemoryHistory {
     }
 }
 
-impl Observer {
+impl AdminState {
     /// Measures the memory regularly until cancelled.
     pub async fn watch_memory(self: Arc<Self>, cancel: CancellationToken) {
         let mut ticks = tokio::time::interval(INTERVAL);

@@ -5,9 +5,9 @@ use tickwire_market::Moment;
 use tickwire_pubsub::MemberState;
 use tickwire_runtime::{memory, memory::MemoryUsage, metrics, telemetry};
 
-use super::{Observer, is_ready};
+use super::{AdminState, is_ready};
 
-impl Observer {
+impl AdminState {
     pub fn metrics(&self) -> String {
         self.sample();
         let mut added = String::new();

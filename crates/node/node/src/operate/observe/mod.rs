@@ -33,9 +33,9 @@ pub use self::{
 };
 use crate::{Node, protocols::feeds::RunningFeeds};
 
-/// Reads the state of a [`Node`] and its extensions. This is the state of the handlers of the admin port.
+/// What the handlers of the admin port can read: a [`Node`], its feeds and its extensions.
 #[derive(Debug)]
-pub struct Observer {
+pub struct AdminState {
     pub node: Arc<Node>,
     pub feeds: Arc<Opaque<RunningFeeds>>,
     pub extensions: Vec<Arc<dyn Observable>>,
@@ -47,13 +47,13 @@ pub struct Observer {
     pub departures: Departures,
 }
 
-impl Observer {
+impl AdminState {
     pub(crate) fn views(&self) -> impl Iterator<Item = &'static View> {
         columns::VIEWS.iter().chain(self.extensions.iter().filter_map(|extension| extension.view()))
     }
 }
 
-impl Deref for Observer {
+impl Deref for AdminState {
     type Target = Node;
 
     fn deref(&self) -> &Node {

@@ -8,7 +8,7 @@ use std::{
 use tickwire_channels::LagSnapshot;
 use tickwire_runtime::telemetry::Counters;
 
-use super::{Observer, threads};
+use super::{AdminState, threads};
 
 pub const WINDOW: Duration = Duration::from_millis(500);
 
@@ -25,7 +25,7 @@ pub(super) struct Rates {
     after: Sample,
 }
 
-impl Observer {
+impl AdminState {
     fn sample_now(&self) -> Sample {
         let counters = Counters::new(self.metrics());
         Sample { at: Instant::now(), threads: threads::cpu_times(), counters, lag: self.workers.lag() }

@@ -8,7 +8,7 @@ use tickwire_runtime::{memory, metrics, telemetry, telemetry::Counters};
 use tickwire_workers::survey::{ClientReport, ClosedSocket, SocketNumber, SocketReport, TopicReport, UserReport};
 
 use super::{
-    Observer, Row, ViewQuery,
+    AdminState, Row, ViewQuery,
     memory::MemoryPart,
     rates::Rates,
     sort,
@@ -17,7 +17,7 @@ use super::{
 };
 use crate::protocols::feeds::NodeFeedStatus;
 
-impl Observer {
+impl AdminState {
     /// The first rows of a view. `None` if this node has no such view.
     pub(super) async fn rows(&self, query: &ViewQuery) -> Option<Vec<Row>> {
         let view = self.views().find(|view| view.name == query.view)?;

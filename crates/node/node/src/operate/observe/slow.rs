@@ -8,7 +8,7 @@ use tickwire_runtime::metrics;
 use tickwire_workers::Recipient;
 
 use super::{
-    Observer, Row,
+    AdminState, Row,
     rows::{row, seconds},
 };
 
@@ -30,7 +30,7 @@ pub(crate) fn mark_slow(socket: &mut Row) {
     socket.insert("state".to_owned(), state.into());
 }
 
-impl Observer {
+impl AdminState {
     /// The problem of a node that has late clients.
     pub(super) fn slow_clients(&self) -> Option<String> {
         let late = self.late_clients();
