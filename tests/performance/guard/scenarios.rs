@@ -364,7 +364,11 @@ fn connect(server: &Server, count: usize, keep: bool) -> Result<()> {
 fn joins(server: &Server, count: usize) -> Result<()> {
     HttpPublisher::connect(server)?.publish(Body::Ndjson, &batch(0, SYMBOLS))?;
     let mut socket = Socket::open(server.http, Format::V2)?;
-    (0..count).try_for_each(|index| socket.join(&format!("ticker:{}", symbol(index))))
+    (0..count).try_for_each(|index| socket.join(&format!("ticker:{}", symbol(index))))?;
+
+    // The socket outlives the server. Otherwise the end of its joins would count only if it came before the exit.
+    std::mem::forget(socket);
+    Ok(())
 }
 
 fn post(server: &Server, body: Body, batches: usize) -> Result<()> {
