@@ -24,7 +24,7 @@ COPY . /
 COPY --chown=65532:65532 var/lib/ /var/lib/
 VOLUME /var/lib/tickwire
 
-FROM --platform=$BUILDPLATFORM rust:1.95.0-bookworm AS build
+FROM --platform=$BUILDPLATFORM rust:1.100.1-bookworm AS build
 WORKDIR /tickwire
 COPY . .
 ARG TARGETARCH

@@ -1,5 +1,5 @@
 # The Helm chart of Tickwire runs this image: `docker build --tag desk:0.1.0 .`
-FROM rust:1.95.0-bookworm AS build
+FROM rust:1.100.1-bookworm AS build
 WORKDIR /desk
 COPY . .
 RUN --mount=type=cache,target=/usr/local/cargo/registry \

@@ -24,7 +24,7 @@ jobs:
     timeout-minutes: 90
     # The tests create networks and containers, which needs root. Nested containers cannot be stored in an overlay file system, so they need a volume.
     container:
-      image: rust:1.95.0-bookworm
+      image: rust:1.100.1-bookworm
       options: --privileged --volume /var/lib/containers
     steps:
       - uses: actions/checkout@08c6903cd8c0fde910a37f88322edcfb5dd907a8 # v5.0.0
@@ -34,7 +34,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@2028fbc5c25fe9cf00d9f06a71cc4710d4507903 # v6.0.0
         with:
-          node-version: 22
+          node-version: 26
       - uses: actions/setup-go@44694675825211faa026b3c33043df3e48a5fa00 # v6.0.0
         with:
           go-version: stable
@@ -43,7 +43,10 @@ jobs:
         run: |
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           echo "CARGO_TARGET_DIR=$GITHUB_WORKSPACE/target" >>"$GITHUB_ENV"
-          tests/tools/install/debian "zstd mvn" "zstd maven default-jdk-headless python3-venv" "1 minute"
+          tests/tools/install/debian zstd zstd "10 s"
+          # Debian's Python and Java are too old.
+          tests/tools/install/conda /opt languages "" python=3.15 openjdk=25 maven
+          echo /opt/languages/bin >>"$GITHUB_PATH"
       - name: Cache the libraries, the tools and the last release
         uses: actions/cache@0057852bfaa89a56745cba8c7296529d2fc39830 # v4.3.0
         with:

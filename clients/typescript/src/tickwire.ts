@@ -21,7 +21,7 @@ import type { Bar, Book, Interval, Listing, Price, Quote, Stats } from "./wire.j
 export interface TickwireOptions {
   /** A function is called before its token expires. It returns `null` or `undefined` if nobody is logged in. */
   readonly token?: TokenSource | undefined;
-  /** The class of WebSockets, for Node.js 20. */
+  /** The class of WebSockets, instead of the runtime's own. */
   readonly transport?: Transport | undefined;
   /** The `path` of the server's `[[socket]]`. The default is `/socket`. */
   readonly socketPath?: string | undefined;

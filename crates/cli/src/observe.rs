@@ -253,8 +253,7 @@ mod tests {
 
     #[tokio::test]
     async fn questions_go_to_another_node_when_the_first_one_has_ended() {
-        // Another test in this process may have installed it already.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        tickwire_trust::install_crypto_provider();
         let second = node(&json!({"node": "n2"}));
         let first = node(&json!({"node": "n2", "admin": second}));
         let cli = crate::Cli::parse_from(["tickwire", "observe", "--key=k", &format!("--admin=http://{first}")]);

@@ -35,7 +35,7 @@ fn year_or_month(text: &str, side: BarTimes) -> Option<Date> {
 /// Days, weeks, months and years lead to a date, and shorter units to a time.
 fn ago(text: &str, now: Timestamp) -> Option<String> {
     let span = text.parse::<Span>().ok()?.abs();
-    let now = now.to_zoned(TimeZone::UTC);
+    let now = now.to_zoned_datetime(TimeZone::UTC);
     let then = now.checked_sub(span).ok()?;
 
     let is_date = then.time() == now.time() && span.get_hours() == 0 && span.get_minutes() == 0;

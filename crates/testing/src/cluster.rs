@@ -45,8 +45,7 @@ struct TestNode {
 
 impl<T: Send + Sync + 'static> Cluster<T> {
     pub(crate) fn new(settings: &[&str]) -> Self {
-        // The program or another test may have been first.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        tickwire_trust::install_crypto_provider();
         // With a key in the settings, a node writes no development key into the user's home directory.
         let key = json!([{"name": "test", "secret": KEY, "scopes": ["publish", "admin", "devices"]}]);
         let defaults = [

@@ -78,8 +78,8 @@ async fn cluster_scales_up_and_down() {
         let owned = node.get("/v1/quotes").await.unwrap()["quotes"].as_array().unwrap().len();
         assert!(owned > 0, "{} owns no symbols", node.name);
     }
-    for node in 0..3 {
-        scene.cluster.nodes[node].drain().await;
+    for node in &mut scene.cluster.nodes[..3] {
+        node.drain().await;
     }
     scene.cluster.agree().await;
     scene.wait_for_new_values().await;

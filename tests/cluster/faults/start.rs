@@ -25,8 +25,7 @@ async fn sum(nodes: &[Node], metric: &str) -> f64 {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "make test-faults: slow"]
 async fn fifty_nodes_that_start_at_once_break_no_link() {
-    // A provider may be installed already by another test.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    tickwire_trust::install_crypto_provider();
     let folder = tempfile::tempdir().unwrap();
     let places: Vec<_> = std::iter::repeat_with(Place::free).take(NODES).collect();
     let seeds: Vec<_> = places.iter().map(|place| place.mesh).collect();

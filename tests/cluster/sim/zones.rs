@@ -28,7 +28,7 @@ enum Loss {
 fn start(world: &mut World) -> Vec<[&'static str; 2]> {
     let mut names = ["a", "b", "c", "d", "e", "f"];
     world.random.shuffle(&mut names);
-    let zones: Vec<[_; 2]> = names.chunks_exact(2).map(|pair| [pair[0], pair[1]]).collect();
+    let zones: Vec<[_; 2]> = names.as_chunks::<2>().0.iter().map(|pair| [pair[0], pair[1]]).collect();
     for (zone, names) in ZONES.into_iter().zip(&zones) {
         names.iter().for_each(|name| world.set_zone(name, zone));
     }

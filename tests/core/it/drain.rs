@@ -149,7 +149,7 @@ async fn run_local_replays_recording_and_prints_url() {
             break url.trim().to_owned();
         }
     };
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    tickwire_trust::install_crypto_provider();
     let client = reqwest::Client::new();
     let answer = eventually("the recording is played", async || {
         let answer = client.get(format!("{url}v1/quotes/EURUSD")).send().await.ok()?;

@@ -79,7 +79,7 @@ impl Installation {
         let refused = self.output(&watch).await;
         assert_eq!((refused.status.code(), refused.stdout.len()), (Some(1), 0), "{refused:?}");
 
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        tickwire_trust::install_crypto_provider();
         let ca = fs::read(self.path("secrets/tls.crt")).map(|pem| reqwest::Certificate::from_pem(&pem).unwrap());
         let http = reqwest::Client::builder().tls_certs_only(ca).build().unwrap();
         for path in ["v1/quotes", "v1/quotes/EURUSD", "v1/bars/EURUSD", "v1/symbols"] {

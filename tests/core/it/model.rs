@@ -313,7 +313,6 @@ async fn random_joins_and_resumes_have_no_gap_and_no_duplicate() {
     }
 }
 
-#[expect(clippy::print_stdout, reason = "a failure must name its seed")]
 async fn join_and_resume(seed: u64) {
     println!("TICKWIRE_SEED={seed}");
     let (ring, resume_max) = BOUNDS[usize::from(seed % 2 == 1)];

@@ -110,7 +110,7 @@ struct PlainNode {
 
 impl PlainNode {
     async fn start(home: &Path) -> Self {
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        tickwire_trust::install_crypto_provider();
         let log = tempfile::NamedTempFile::new_in(home).unwrap();
         let output = || log.as_file().try_clone().unwrap();
         let child = plain(home, &["serve"]).stdout(output()).stderr(output()).spawn().unwrap();

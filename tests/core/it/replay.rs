@@ -36,7 +36,11 @@ impl Rows {
     /// All rows once.
     fn all(files: &[PathBuf]) -> Vec<Pair> {
         let mut rows = Self::of(files);
-        std::iter::from_fn(|| Some(rows.next()).filter(|_| rows.passes < 2)).collect()
+        std::iter::from_fn(|| {
+            let row = rows.next();
+            (rows.passes < 2).then_some(row)
+        })
+        .collect()
     }
 
     fn next(&mut self) -> Pair {

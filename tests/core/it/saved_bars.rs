@@ -128,8 +128,8 @@ async fn bars_in_folders_survive_the_loss_of_all_nodes() {
         node.kill().await;
     }
     // At first without the last node. New quotes of its symbols begin new bars on the others.
-    for index in 0..2 {
-        scene.cluster.nodes[index].spawn();
+    for node in &mut scene.cluster.nodes[..2] {
+        node.spawn();
     }
     for index in 0..2 {
         scene.cluster.ready(index).await;

@@ -141,7 +141,7 @@ struct TracedNode {
 impl TracedNode {
     /// Runs a test with a collector, and a node that has these environment variables.
     async fn run(collector: &Collector, variables: &[(&str, &str)], test: impl AsyncFnOnce(Self)) {
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        tickwire_trust::install_crypto_provider();
         let port = free_port();
         let service = TraceServiceServer::new(collector.clone());
         let server = Server::builder().add_service(service).serve(([127, 0, 0, 1], port).into());

@@ -1,6 +1,6 @@
 module tickwire.invalid/tests/deploy/chart
 
-go 1.26.0
+go 1.27.0
 
 replace github.com/vmware-labs/yaml-jsonpath v0.3.2 => github.com/helm-unittest/yaml-jsonpath v0.4.0
 

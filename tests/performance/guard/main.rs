@@ -6,7 +6,6 @@
 //! depends on timing. Scenarios that timers would disturb are measured in [`windows`].
 //!
 //! The output is TAP with one line per scenario. The guard fails if a cost is above its budget in `tests/performance/budget/instructions.toml`.
-#![expect(clippy::print_stdout, reason = "it prints a report")]
 
 mod budget;
 mod callgrind;

@@ -118,7 +118,7 @@ impl Process {
     async fn start_with(file: Option<PathBuf>, sets: Vec<String>, variables: Variables) -> Self {
         static PROVIDER: Once = Once::new();
         PROVIDER.call_once(|| {
-            let _ = rustls::crypto::ring::default_provider().install_default();
+            tickwire_trust::install_crypto_provider();
         });
         let folder = tempfile::tempdir().unwrap();
         let any = SocketAddr::from(([127, 0, 0, 1], 0));

@@ -1,7 +1,6 @@
 //! Builds and runs suites of `tests/suites.toml`, several at a time, for `make test`, `make test-all` and `make check`.
 //!
 //! The arguments name the suites, and [`Options`] has the variables. The last line says how many tests passed, failed and were skipped.
-#![expect(clippy::print_stdout, reason = "it prints a report")]
 
 mod count;
 mod job;

@@ -7,12 +7,9 @@ import threading
 import weakref
 from collections.abc import Callable, Coroutine
 from contextlib import AbstractAsyncContextManager, AsyncExitStack
-from typing import Any, ParamSpec, TypeVar
+from typing import Any
 
 from ._errors import TickwireError
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 
 class LoopThread:
@@ -38,7 +35,7 @@ class LoopThread:
         """Python freezes the thread when it exits, and a forked process lacks it."""
         return self._finalizer.alive and not sys.is_finalizing() and self._thread.is_alive()
 
-    def wait(self, start: Callable[[], Coroutine[Any, Any, T]]) -> T:
+    def wait[T](self, start: Callable[[], Coroutine[Any, Any, T]]) -> T:
         self._check_caller()
         with self._lock:
             if not self.is_open:
@@ -52,13 +49,13 @@ class LoopThread:
             # After Ctrl-C, the abandoned call must not consume the next value.
             future.cancel()
 
-    def call(self, function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
+    def call[**P, T](self, function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
         async def run() -> T:
             return function(*args, **kwargs)
 
         return self.wait(run)
 
-    def enter(self, context: AbstractAsyncContextManager[T]) -> T:
+    def enter[T](self, context: AbstractAsyncContextManager[T]) -> T:
         """The context ends with the thread."""
         return self.wait(lambda: self._contexts.enter_async_context(context))
 

@@ -9,7 +9,7 @@ from ._errors import TickwireError
 from ._heartbeat import LATE, now
 from ._newest import TickerSource
 from ._requests import backoff
-from ._stream import Source, T, log
+from ._stream import Source, log
 from ._values import Fields
 
 # A status can wait in the server behind the update that its rate holds back.
@@ -19,7 +19,7 @@ STATUS_RATE_MS = 1000
 RECOVERY = 3.5
 
 
-class Lossless(Source[T]):
+class Lossless[T](Source[T]):
     def __init__(self, connection: Connection, symbol: str, topic: str, rate_ms: int = 0) -> None:
         super().__init__(connection, symbol, topic, rate_ms)
         self._ticker = TickerSource(connection, symbol, f"ticker:{symbol}", STATUS_RATE_MS)

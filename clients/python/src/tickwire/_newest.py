@@ -6,11 +6,11 @@ from abc import abstractmethod
 from ._connection import Connection
 from ._errors import TickwireError
 from ._heartbeat import now
-from ._stream import Source, T, connection_late, log
+from ._stream import Source, connection_late, log
 from ._values import Book, Fields, Quote, Status, read_book, read_quote
 
 
-class _Newest(Source[T]):
+class _Newest[T](Source[T]):
     def __init__(self, connection: Connection, symbol: str, topic: str, rate_ms: int) -> None:
         super().__init__(connection, symbol, topic, rate_ms)
         self._value: Fields = {}

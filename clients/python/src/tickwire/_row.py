@@ -3,12 +3,10 @@
 from collections.abc import Callable
 from dataclasses import dataclass
 from decimal import Decimal
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from ._errors import TickwireError
 from ._values import Fields, Status
-
-T = TypeVar("T")
 
 QUOTE_FIELDS = ("bid", "ask", "bid_size", "ask_size", "last", "last_size", "last_ts", "ts", "crossed", "source", "epoch", "seq")
 DAY_FIELDS = (
@@ -19,7 +17,7 @@ LABEL_FIELDS = ("halt", "delay")
 BUILT_IN_FIELDS = (*QUOTE_FIELDS, *DAY_FIELDS, *LABEL_FIELDS, "status")
 
 
-class _Field(Generic[T]):
+class _Field[T]:
     """Converts a value only when it is read, because most cells of a large table never are."""
 
     def __init__(self, convert: Callable[[Any], T]) -> None:

@@ -5,15 +5,13 @@ import contextlib
 import logging
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable
-from typing import Any, ClassVar, Generic, Self, TypeVar
+from typing import Any, ClassVar, Self
 
 from ._connection import Connection
 from ._errors import TickwireError
 from ._values import Fields, Status
 
 log = logging.getLogger("tickwire")
-
-T = TypeVar("T")
 
 REFUSAL_PAUSE = 0.25
 
@@ -25,7 +23,7 @@ def connection_late() -> TickwireError:
     return TickwireError("connection_late", "the connection is more than 3 s behind the server")
 
 
-class Source(ABC, Generic[T]):
+class Source[T](ABC):
     """One symbol of a stream. It keeps a bounded amount for its reader."""
 
     # The key that the reply to its join has, and the parameters of that join.
@@ -103,7 +101,7 @@ class Source(ABC, Generic[T]):
     def _take(self) -> T | None: ...
 
 
-class _Sources(Generic[T]):
+class _Sources[T]:
     """The part of a stream that the connection refers to. So a stream that nobody has any more can be collected, and leaves its topics."""
 
     def __init__(self, sources: Iterable[Source[T]]) -> None:
@@ -128,7 +126,7 @@ class _Sources(Generic[T]):
                 source.stop()
 
 
-class Stream(Generic[T]):
+class Stream[T]:
     """Read it with `async for`. `async with` also waits for the joins, and leaves the topics at its end."""
 
     def __init__(self, connection: Connection, sources: Iterable[Source[T]]) -> None:

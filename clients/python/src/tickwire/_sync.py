@@ -1,18 +1,18 @@
 """The reading client for programs without asyncio. The async client runs on a background thread, so the socket is read while the program works."""
 
 from collections.abc import Callable, Iterable
-from typing import Generic, Self
+from typing import Self
 
 from ._client import Client, connect
 from ._errors import TradesMissed
 from ._loop_thread import LoopThread
-from ._stream import Stream, T
+from ._stream import Stream
 from ._token import TokenSource
 from ._values import Bar, Book, Quote, Status, Symbols, Trade, unique
 from ._watchlist import Table, Watchlist
 
 
-class SyncStream(Generic[T]):
+class SyncStream[T]:
     """A `Stream` for `for` and `with`."""
 
     def __init__(self, thread: LoopThread, stream: Stream[T]) -> None:

@@ -286,7 +286,7 @@ pub struct Context<'a> {
     pub(crate) handle: &'a ChannelHandle,
     pub(crate) socket: &'a Arc<SocketInfo>,
     pub(crate) msg_ref: Option<Ref>,
-    pub(crate) effects: SmallVec<[Effect; 2]>,
+    pub(crate) effects: SmallVec<Effect, 2>,
 }
 
 /// An action that a channel has requested.

@@ -214,7 +214,7 @@ impl ChannelHandle {
     /// Counts one more deferred reply. `false`: too many are running. Otherwise [`finish_deferred`](Self::finish_deferred) must follow.
     pub(crate) fn begin_deferred(&self) -> bool {
         let increment = |running| (running < DEFERRED_REPLIES_MAX).then_some(running + 1);
-        self.0.deferred.fetch_update(Ordering::Relaxed, Ordering::Relaxed, increment).is_ok()
+        self.0.deferred.try_update(Ordering::Relaxed, Ordering::Relaxed, increment).is_ok()
     }
 
     /// Delivers the result of a deferred reply. The result is always queued; the number of deferred replies limits how many there can be.
@@ -234,7 +234,7 @@ impl ChannelHandle {
             return Err(HandleError::Gone);
         }
         let increment = |queued| (queued < QUEUED_COMMANDS_MAX).then_some(queued + 1);
-        self.0.queued.fetch_update(Ordering::Relaxed, Ordering::Relaxed, increment).map_err(|_| HandleError::Full)?;
+        self.0.queued.try_update(Ordering::Relaxed, Ordering::Relaxed, increment).map_err(|_| HandleError::Full)?;
         self.0.worker.send_command(Command::Channel(self.clone(), command));
         Ok(())
     }

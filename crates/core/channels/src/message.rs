@@ -27,7 +27,7 @@ pub struct Message {
 /// References are stored as canonical JSON text: `"12"` in V2, `12` from some V1 clients. Short ones need no allocation. References are equal if
 /// they are the same JSON value, so `3` differs from `"3"` and from `3.0`. Arrays and objects are compared as text; no known client sends them.
 #[derive(Clone)]
-pub struct Ref(SmallVec<[u8; 16]>);
+pub struct Ref(SmallVec<u8, 16>);
 
 impl Ref {
     /// A string reference.
@@ -35,12 +35,12 @@ impl Ref {
     pub fn text(text: &str) -> Self {
         let mut json = Vec::with_capacity(text.len() + 2);
         json::write_string(&mut json, text);
-        Self(SmallVec::from_slice(&json))
+        Self(SmallVec::from(json.as_slice()))
     }
 
     /// Creates a reference from canonical JSON, see [`json`]. `None` for `null`.
     pub(crate) fn from_canonical(json: &[u8]) -> Option<Self> {
-        (json != b"null").then(|| Self(SmallVec::from_slice(json)))
+        (json != b"null").then(|| Self(SmallVec::from(json)))
     }
 
     /// The reference as JSON text.

@@ -12,11 +12,7 @@ use rustls::{
         Resumption,
         danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
     },
-    crypto::{
-        WebPkiSupportedAlgorithms,
-        ring::{default_provider, sign::any_eddsa_type},
-        verify_tls13_signature_with_raw_key,
-    },
+    crypto::{WebPkiSupportedAlgorithms, ring::sign::any_eddsa_type, verify_tls13_signature_with_raw_key},
     pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, UnixTime},
     server::AlwaysResolvesServerRawPublicKeys,
     sign::CertifiedKey,
@@ -40,7 +36,7 @@ pub(crate) struct AnonymousTls {
 
 impl AnonymousTls {
     pub(crate) fn new() -> Result<Self, Error> {
-        let provider = Arc::new(default_provider());
+        let provider = tickwire_trust::crypto_provider();
         let verifier = AnyKey(provider.signature_verification_algorithms);
 
         let mut server = ServerConfig::builder_with_provider(Arc::clone(&provider))

@@ -174,7 +174,8 @@ impl LoadedFiles {
         let validity = Validity::of_chain(&chain).map_err(|error| invalid(cert, &error))?;
         let private = PrivateKeyDer::from_pem_slice(&keys).map_err(|error| invalid(key, &error))?;
         let roots = parse_authorities(&authorities, BadAuthority::Refuse).map_err(|error| invalid(ca, &error))?;
-        let (roots, provider) = (Arc::new(roots), Arc::new(rustls::crypto::ring::default_provider()));
+        let roots = Arc::new(roots);
+        let provider = tickwire_trust::crypto_provider();
         let verifier = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider));
         let verifier = verifier.build().map_err(|error| invalid(ca, &error))?;
         let mut server = ServerConfig::builder_with_provider(Arc::clone(&provider))

@@ -85,7 +85,7 @@ pub fn point<P: ToString>(unit: Unit, place: impl FnOnce() -> P) {
 
 impl Entry {
     fn fire(&self) -> bool {
-        let fires = self.left.fetch_update(Ordering::AcqRel, Ordering::Acquire, |left| left.checked_sub(1)).is_ok();
+        let fires = self.left.try_update(Ordering::AcqRel, Ordering::Acquire, |left| left.checked_sub(1)).is_ok();
         if fires {
             self.fired.fetch_add(1, Ordering::AcqRel);
         }

@@ -94,7 +94,8 @@ impl Proxy {
         let proxy = if has_tls { &self.for_tls } else { &self.for_plain };
         let target = host_and_port(url).filter(|target| !self.is_exception(target));
         let Some((proxy, target)) = proxy.as_ref().zip(target) else { return Ok(None) };
-        let proxy = Matcher::builder().all(normalize(proxy)?).build().intercept(&target).ok_or(ProxyError::Url)?;
+        let proxy =
+            Matcher::builder().all(normalize(proxy)?).build_lossy().intercept(&target).ok_or(ProxyError::Url)?;
         Ok(Some(Route { proxy, target }))
     }
 
@@ -103,7 +104,7 @@ impl Proxy {
         let port = format!(":{}", target.port_u16().unwrap_or_default());
         self.exceptions.split([',', ' ']).any(|entry| {
             let hosts = entry.strip_suffix(&port).unwrap_or(entry).trim_matches(['*', '[', ']']);
-            entry == "*" || Matcher::builder().all("proxy").no(hosts).build().intercept(target).is_none()
+            entry == "*" || Matcher::builder().all("proxy").no(hosts).build_lossy().intercept(target).is_none()
         })
     }
 }

@@ -204,10 +204,7 @@ impl Aggregator {
     }
 
     /// The slot of each symbol that this shard has. The slots are valid until a symbol is removed.
-    pub(crate) fn find_all<'s>(
-        &self,
-        symbols: impl Iterator<Item = &'s Symbol> + Clone,
-    ) -> SmallVec<[Option<Slot>; 8]> {
+    pub(crate) fn find_all<'s>(&self, symbols: impl Iterator<Item = &'s Symbol> + Clone) -> SmallVec<Option<Slot>, 8> {
         let places = places_of(&self.index, symbols.clone(), |&slot| {
             let SymbolState { value, stream, liveness, ownership, .. } = &self.symbols[slot as usize];
             (
@@ -221,7 +218,7 @@ impl Aggregator {
                 stream.ring().bytes(),
             )
         });
-        let slots: SmallVec<[Option<Slot>; 8]> = places.iter().map(|place| Some(Slot(self.index[(*place)?]))).collect();
+        let slots: SmallVec<Option<Slot>, 8> = places.iter().map(|place| Some(Slot(self.index[(*place)?]))).collect();
         slots.iter().flatten().for_each(|slot: &Slot| self.symbols[slot.0 as usize].stream.ring().load_next());
         if let Some(directory) = &self.directory {
             directory.preload_claims(symbols.zip(&slots).filter(|(_, slot)| slot.is_none()).map(|(symbol, _)| symbol));

@@ -83,7 +83,7 @@ impl RecentIds {
 
 /// The highest `pseq` of each of a symbol's [`PUBLISHERS_MAX`] most recent publishers, least recent first.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct PublisherMarks(SmallVec<[KnownPublisher; 1]>);
+pub(crate) struct PublisherMarks(SmallVec<KnownPublisher, 1>);
 
 #[derive(Debug, Clone)]
 struct KnownPublisher {

@@ -18,7 +18,7 @@ type Chunk = Vec<Arc<Entry>>;
 #[derive(Debug, Clone, Default)]
 pub struct Roster {
     /// No chunk is empty.
-    chunks: SmallVec<[Arc<Chunk>; 1]>,
+    chunks: SmallVec<Arc<Chunk>, 1>,
     count: Count,
 }
 

@@ -27,7 +27,7 @@ const TOPICS_PER_TURN: usize = 500;
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Audience {
     Everyone,
-    Publishers(SmallVec<[NodeId; 3]>),
+    Publishers(SmallVec<NodeId, 3>),
 }
 
 impl Audience {

@@ -11,7 +11,7 @@ use std::{
 
 use hashbrown::DefaultHashBuilder;
 use indexmap::{IndexMap, map::RawEntryApiV1 as _};
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 /// A map whose entries lie side by side.
 pub type DenseMap<K, V> = IndexMap<K, V, DefaultHashBuilder>;
@@ -22,9 +22,9 @@ pub fn places_of<'k, K: Borrow<Q>, Q: Hash + Eq + ?Sized + 'k, V, F>(
     map: &DenseMap<K, V>,
     keys: impl Iterator<Item = &'k Q> + Clone,
     load: impl Fn(&V) -> F,
-) -> SmallVec<[Option<usize>; 4]> {
-    let hashes: SmallVec<[_; 128]> = keys.clone().map(|key| map.hasher().hash_one(key)).collect();
-    let mut places: SmallVec<[_; 4]> = smallvec![None; hashes.len()];
+) -> SmallVec<Option<usize>, 4> {
+    let hashes: SmallVec<_, 128> = keys.clone().map(|key| map.hasher().hash_one(key)).collect();
+    let mut places: SmallVec<_, 4> = std::iter::repeat_n(None, hashes.len()).collect();
     for (place, &hash) in places.iter_mut().zip(&hashes) {
         // Comparing the keys would have to wait for the entries. So this is a guess by a part of the hash.
         *place = map.raw_entry_v1().index_from_hash(hash, |_| true);

@@ -215,12 +215,7 @@ impl Fanout {
 
     /// Passes the messages of a publisher on to the nodes that they name. Those that cannot be decoded are counted and
     /// removed from the batch.
-    pub(crate) fn pass_on(
-        &self,
-        publisher: &NodeId,
-        batch: &mut SmallVec<[ReceivedBroadcast<'_>; 1]>,
-        arrived: Instant,
-    ) {
+    pub(crate) fn pass_on(&self, publisher: &NodeId, batch: &mut SmallVec<ReceivedBroadcast<'_>, 1>, arrived: Instant) {
         let mut unreachable = Vec::new();
         let mut relayed = 0;
         batch.retain(|received| {

@@ -19,7 +19,7 @@ pub struct InterestChange {
 /// The interested peers of each topic.
 #[derive(Debug, Default)]
 pub struct InterestTable {
-    by_topic: HashMap<Topic, SmallVec<[NodeId; 2]>>,
+    by_topic: HashMap<Topic, SmallVec<NodeId, 2>>,
 }
 
 impl InterestTable {
@@ -65,7 +65,7 @@ impl InterestTable {
     /// All topics and their interested peers, sorted.
     #[cfg(feature = "testing")]
     pub(crate) fn all(&self) -> Vec<(Topic, Vec<NodeId>)> {
-        let sorted = |nodes: &SmallVec<[NodeId; 2]>| std::collections::BTreeSet::from_iter(nodes.iter().cloned());
+        let sorted = |nodes: &SmallVec<NodeId, 2>| std::collections::BTreeSet::from_iter(nodes.iter().cloned());
         let all = self.by_topic.iter().map(|(topic, nodes)| (topic.clone(), sorted(nodes).into_iter().collect()));
         let all: std::collections::BTreeMap<_, _> = all.collect();
         all.into_iter().collect()

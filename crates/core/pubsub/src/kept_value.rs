@@ -19,7 +19,7 @@ pub(crate) struct KeptValue {
     role: Role,
     event: Arc<str>,
     /// Nearly every update fits in without a pointer.
-    payload: SmallVec<[u8; 256]>,
+    payload: SmallVec<u8, 256>,
     is_binary: bool,
     accepted_at: Instant,
 }
@@ -32,7 +32,7 @@ impl KeptValue {
             stamp,
             role,
             event: Arc::clone(&message.event),
-            payload: SmallVec::from_slice(message.payload.bytes()),
+            payload: SmallVec::from(&message.payload.bytes()[..]),
             is_binary: matches!(message.payload, Payload::Binary(_)),
             accepted_at: message.accepted_at,
         })
@@ -62,7 +62,7 @@ impl KeptValue {
         }
         self.is_binary = is_binary;
         self.payload.clear();
-        self.payload.extend_from_slice(payload);
+        self.payload.extend(payload);
         if self.payload.capacity() > 2 * payload.len() + SPARE_BYTES_MAX {
             self.payload.shrink_to_fit();
         }

@@ -27,7 +27,7 @@ pub struct PublicationList<'a> {
     /// Each has the number of updates before it.
     others: Vec<(usize, Arc<Broadcast>)>,
     by_sink: UpdatesBySink,
-    by_peer: SmallVec<[(NodeId, Vec<usize>); 2]>,
+    by_peer: SmallVec<(NodeId, Vec<usize>), 2>,
     relayed: Vec<usize>,
 }
 
@@ -153,7 +153,7 @@ impl<'a> PublicationList<'a> {
         };
         for run in self.others.chunk_by(|one, next| one.0 == next.0) {
             publish_until(run[0].0);
-            let messages: SmallVec<[_; 4]> = run.iter().map(|(_, message)| Arc::clone(message)).collect();
+            let messages: SmallVec<_, 4> = run.iter().map(|(_, message)| Arc::clone(message)).collect();
             self.pubsub.broadcast(&messages);
         }
         publish_until(end);

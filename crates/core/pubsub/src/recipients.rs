@@ -64,7 +64,7 @@ pub struct KeyedUpdate {
     pub key: SubscriptionKey,
 }
 
-pub(crate) type SubscribedSinks = SmallVec<[(SinkId, SubscriptionKey); 2]>;
+pub(crate) type SubscribedSinks = SmallVec<(SinkId, SubscriptionKey), 2>;
 
 /// The recipients of one topic. Its publisher keeps them.
 #[derive(Debug, Default)]
@@ -120,7 +120,7 @@ impl Recipients {
 
 /// The updates of a batch for each sink, in order.
 #[derive(Debug, Default)]
-pub(crate) struct UpdatesBySink(pub(crate) SmallVec<[(SinkId, Vec<KeyedUpdate>); 2]>);
+pub(crate) struct UpdatesBySink(pub(crate) SmallVec<(SinkId, Vec<KeyedUpdate>), 2>);
 
 impl UpdatesBySink {
     /// `expected` is the size of the batch.

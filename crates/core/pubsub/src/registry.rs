@@ -51,7 +51,7 @@ impl Sink for CopyingSink {
 impl BatchSink for CopyingSink {
     fn deliver_updates(&self, batch: &Arc<UpdateBatch>, updates: &[KeyedUpdate]) {
         let copies = updates.iter().map(|update| Arc::clone(batch.broadcast(update.index)));
-        self.deliver(&copies.collect::<SmallVec<[_; 8]>>());
+        self.deliver(&copies.collect::<SmallVec<_, 8>>());
     }
 }
 
@@ -259,7 +259,7 @@ impl PubSub {
             return;
         }
         let sinks = self.sinks();
-        let mut messages: SmallVec<[Arc<Broadcast>; 8]> = SmallVec::new();
+        let mut messages: SmallVec<Arc<Broadcast>, 8> = SmallVec::new();
         for group in recipients.chunk_by(|left, right| left.0 == right.0) {
             let Some(sink) = sinks.by_id.get(&group[0].0) else { continue };
             messages.clear();
@@ -283,7 +283,7 @@ impl PubSub {
     }
 
     /// The sinks for each message, sorted by sink and then by message.
-    fn recipients(&self, batch: &[Arc<Broadcast>]) -> SmallVec<[(SinkId, usize); 16]> {
+    fn recipients(&self, batch: &[Arc<Broadcast>]) -> SmallVec<(SinkId, usize), 16> {
         let mut recipients = SmallVec::new();
         for (index, message) in batch.iter().enumerate() {
             if let Some(subscribers) = self.shard(&message.topic).read().get(&message.topic) {

@@ -89,7 +89,7 @@ impl PubSub {
 
     fn receive_broadcasts(&self, received: &[ReceivedBroadcast<'_>], now: Instant, skip: &impl Fn(wire::WireError)) {
         let named = received.iter().filter_map(|received| Some((received.topic().map_err(skip).ok()?, received)));
-        let named: SmallVec<[_; 4]> =
+        let named: SmallVec<_, 4> =
             named.map(|(name, received)| (self.relay().shard_of(name), name, received)).collect();
         let mut ready = Vec::new();
         for run in named.chunk_by(|one, next| one.0 == next.0) {

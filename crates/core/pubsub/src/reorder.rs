@@ -136,7 +136,7 @@ impl Streams {
     }
 
     /// The place of each stream. It is valid until any stream is removed.
-    pub(crate) fn places_of<'t>(&self, topics: impl Iterator<Item = &'t [u8]> + Clone) -> SmallVec<[Option<usize>; 4]> {
+    pub(crate) fn places_of<'t>(&self, topics: impl Iterator<Item = &'t [u8]> + Clone) -> SmallVec<Option<usize>, 4> {
         places_of(&self.by_topic, topics, |Stream { generation, recipients, last, newest, .. }| {
             let sink = recipients.sinks.first().map(|(sink, _)| *sink);
             (*generation, recipients.generation, sink, last.is_some(), newest.as_ref().map(KeptValue::load))

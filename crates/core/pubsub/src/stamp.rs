@@ -116,7 +116,7 @@ impl EpochClock {
     pub fn open(&self, now_us: u64) -> Epoch {
         let before = self
             .last
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |last| Some(now_us.max(last + 1)))
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, |last| Some(now_us.max(last + 1)))
             .unwrap_or_else(|last| last);
         Epoch { clock: now_us.max(before + 1), incarnation: self.incarnation, node: self.node }
     }

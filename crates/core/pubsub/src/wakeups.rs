@@ -8,7 +8,7 @@ use smallvec::SmallVec;
 
 thread_local! {
     /// The wakers that wait for the end of the [`HeldWakeups`] of this thread. There is at most one for each sink.
-    static HELD: RefCell<Option<SmallVec<[Waker; 4]>>> = const { RefCell::new(None) };
+    static HELD: RefCell<Option<SmallVec<Waker, 4>>> = const { RefCell::new(None) };
 }
 
 /// Wakes the thread of a [`Sink`](crate::Sink) that has taken messages: at once, or at the end of the publisher's [`HeldWakeups`].

@@ -77,7 +77,10 @@ impl Amount {
     #[must_use]
     #[inline]
     pub fn trailing_zeros(self) -> Option<u8> {
-        let mut rest = Some(self.mantissa).filter(|_| !self.is_zero())?;
+        if self.is_zero() {
+            return None;
+        }
+        let mut rest = self.mantissa;
         let mut zeros = 0;
         while let (shorter, 0) = rest.divide_by(10) {
             rest = shorter;
@@ -247,7 +250,7 @@ mod tests {
         #[test]
         fn division_undoes_multiplication(price in decimals(), size in decimals()) {
             let quotient = Amount::product(price, size).divide(size.into(), price.scale());
-            prop_assert_eq!(quotient, Some(price).filter(|_| !size.is_zero()));
+            prop_assert_eq!(quotient, (!size.is_zero()).then_some(price));
         }
 
         #[test]

@@ -170,7 +170,7 @@ impl Rooms {
             if !replica.seen.covers(known) {
                 has_gained = true;
                 known.ranges().iter().for_each(|range| replica.seen.insert_range(*range));
-                interruption = interruption.or(Some(Interruption::Gap).filter(|_| replica.is_live));
+                interruption = interruption.or(replica.is_live.then_some(Interruption::Gap));
             }
         }
         history.last = history.last.max(replica.seen.newest());

@@ -26,8 +26,8 @@ impl StoreStamp {
     pub fn to_bytes(self) -> [u8; Self::LEN] {
         let mut bytes = [0; Self::LEN];
         let parts = [self.clock, self.incarnation, self.node, self.seq];
-        for (place, part) in bytes.chunks_exact_mut(8).zip(parts) {
-            place.copy_from_slice(&part.to_be_bytes());
+        for (place, part) in bytes.as_chunks_mut().0.iter_mut().zip(parts) {
+            *place = part.to_be_bytes();
         }
         bytes
     }

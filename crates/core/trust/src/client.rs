@@ -5,13 +5,11 @@
 use std::{
     fmt::{self, Debug, Display, Formatter},
     path::{Path, PathBuf},
-    sync::Arc,
 };
 
 use rustls::{
     ClientConfig, ConfigBuilder, RootCertStore,
     client::WantsClientCert,
-    crypto::ring,
     pki_types::{PrivateKeyDer, pem::PemObject as _},
 };
 
@@ -111,7 +109,7 @@ impl TlsContents {
     /// # Errors
     /// If the certificate or the key cannot be used.
     pub fn config(&self, authorities: RootCertStore) -> Result<ClientConfig, TlsError> {
-        let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
+        let builder = ClientConfig::builder_with_provider(crate::crypto_provider());
         let builder = builder.with_safe_default_protocol_versions().expect("ring supports the default versions");
         self.identify(builder.with_root_certificates(authorities))
     }

@@ -86,7 +86,7 @@ impl Pool {
         let (index, worker) = running.min_by_key(load).ok_or(AdoptError::Draining)?;
         let max = self.0.adopting_max;
         let more = |waiting| (waiting < max).then_some(waiting + 1);
-        worker.adopting.fetch_update(Ordering::Relaxed, Ordering::Relaxed, more).map_err(|_| AdoptError::Busy)?;
+        worker.adopting.try_update(Ordering::Relaxed, Ordering::Relaxed, more).map_err(|_| AdoptError::Busy)?;
         let link = link(index).inspect_err(|_| {
             worker.adopting.fetch_sub(1, Ordering::Relaxed);
         })?;

@@ -24,7 +24,7 @@ pub(crate) struct LimitedJoins {
     version: u32,
     joins: Slab<LimitedJoin>,
     /// The indices of the parked joins.
-    parked: SmallVec<[usize; 2]>,
+    parked: SmallVec<usize, 2>,
     /// The number of joins that tick so often that a deferred update could miss a tick.
     fast: usize,
     limits: RateLimits,

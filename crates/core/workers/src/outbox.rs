@@ -258,7 +258,7 @@ impl Outbox {
     /// Moves the pending bursts to the front of the queue, as if their messages had been offered one by one.
     fn flush_to_queue(&mut self, bursts: &Bursts) {
         let Some(pending_bursts) = self.pending_bursts.take() else { return };
-        let pending: SmallVec<[(BurstId, u32); 16]> = bursts.pending(pending_bursts).collect();
+        let pending: SmallVec<(BurstId, u32), 16> = bursts.pending(pending_bursts).collect();
         for &(id, slot) in pending.iter().rev() {
             let burst = bursts.get(id);
             for (message, number) in bursts.messages(id).rev() {

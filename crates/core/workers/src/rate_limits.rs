@@ -17,7 +17,7 @@ impl RateLimit {
 
 /// The number of joins with each limit, sorted by the limit.
 #[derive(Debug, Default)]
-pub(crate) struct RateLimits(SmallVec<[(RateLimit, u32); 2]>);
+pub(crate) struct RateLimits(SmallVec<(RateLimit, u32), 2>);
 
 impl RateLimits {
     pub(crate) fn add(&mut self, limit: RateLimit) {

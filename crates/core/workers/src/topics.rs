@@ -24,7 +24,7 @@ pub(crate) struct LocalTopic {
     pub(crate) key: SubscriptionKey,
     pub(crate) track: Track,
     /// The joins that get each message: those without an interval, and those that wait for their reply.
-    pub(crate) subscribers: SmallVec<[Subscriber; 3]>,
+    pub(crate) subscribers: SmallVec<Subscriber, 3>,
     pub(crate) limited: Option<Box<LimitedJoins>>,
     /// The burst to which new messages are added, until it is delivered.
     pub(crate) burst: Option<BurstId>,

@@ -283,7 +283,7 @@ impl Worker {
 
     pub(crate) fn unsubscribe_all(&mut self, key: usize) {
         let count = self.sockets.get_mut(key).map_or(0, |socket| socket.subscriptions.len());
-        let slots: SmallVec<[u32; 16]> = (0..u32::try_from(count).unwrap_or(u32::MAX)).collect();
+        let slots: SmallVec<u32, 16> = (0..u32::try_from(count).unwrap_or(u32::MAX)).collect();
         self.unsubscribe_slots(key, &slots);
         if let Some(socket) = self.sockets.get_mut(key) {
             socket.subscriptions = Vec::new();

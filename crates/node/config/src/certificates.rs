@@ -3,13 +3,11 @@
 use std::{
     io,
     path::{Path, PathBuf},
-    sync::Arc,
 };
 
 use ring::digest::{Context, SHA256};
 use rustls::{
     InconsistentKeys,
-    crypto::CryptoProvider,
     pki_types::{CertificateDer, PrivateKeyDer, pem, pem::PemObject as _},
     sign::CertifiedKey,
 };
@@ -125,7 +123,7 @@ impl Identity {
             pem::Error::NoItemsFound => not_key(section_types(&key)),
             error => not_key(damaged(&error)),
         })?;
-        let provider = provider();
+        let provider = tickwire_trust::crypto_provider();
         let certified = CertifiedKey::from_der(chain, key, &provider).map_err(|error| match error {
             rustls::Error::InconsistentKeys(InconsistentKeys::KeyMismatch) => {
                 IdentityError::Mismatch { key: files.key.clone(), cert: files.cert.clone() }
@@ -152,11 +150,6 @@ pub fn check_authority(setting: &'static str, file: &Path) -> Result<(), Identit
     };
     let expected = "PEM with -----BEGIN CERTIFICATE-----: the certificate authorities that sign the certificates of the other side";
     Err(IdentityError::WrongContent { setting, file: file.to_owned(), seen, expected })
-}
-
-/// The cryptography provider. It does not depend on the default that the process has installed.
-pub fn provider() -> Arc<CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
 }
 
 pub fn read(setting: &'static str, file: &Path) -> Result<Vec<u8>, IdentityError> {

@@ -90,7 +90,7 @@ impl RowBudget {
     pub fn take(&self, count: usize) -> bool {
         let rows_max = self.rows_max.load(Ordering::Relaxed);
         let add = |rows: usize| Some(rows + count).filter(|rows| count == 0 || *rows <= rows_max);
-        let Ok(before) = self.rows.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add) else { return false };
+        let Ok(before) = self.rows.try_update(Ordering::Relaxed, Ordering::Relaxed, add) else { return false };
         self.peak.fetch_max(before + count, Ordering::Relaxed);
         true
     }

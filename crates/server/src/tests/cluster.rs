@@ -65,8 +65,7 @@ impl TestCluster {
         let sets = own.into_iter().chain(sets.iter().map(|set| (*set).to_owned())).collect();
         let config = Config::load(Sources { sets, ..Sources::default() }, crate::EXTENSIONS)
             .unwrap_or_else(|errors| panic!("{errors}"));
-        // Another test of this process may have been first.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        tickwire_trust::install_crypto_provider();
         let id = NodeId::new(&format!("n{number}"), number + 1);
         let simulated = SimulatedNode::new(&self.network, &id);
         let app = App::build_in(ClusterMode::Simulated(simulated), config, Arc::default(), &[]).unwrap();

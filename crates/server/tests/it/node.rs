@@ -58,8 +58,7 @@ impl TestNode {
         let sets = own.into_iter().chain(sets.iter().map(|set| (*set).to_owned())).collect();
         let config = Config::load(Sources { sets, ..Sources::default() }, tickwire_server::EXTENSIONS)
             .unwrap_or_else(|errors| panic!("{errors}"));
-        // Another test in this process may have installed it already.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        tickwire_trust::install_crypto_provider();
         let app = Box::pin(App::build(config.clone())).await.unwrap();
         let (addresses, stop) = (app.addresses(), app.stop_handle());
         let ended = TaskTracker::new().spawn(app.run());

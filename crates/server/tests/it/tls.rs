@@ -64,7 +64,11 @@ impl Authority {
     fn client_config(&self) -> ClientConfig {
         let mut roots = RootCertStore::empty();
         roots.add(self.root.clone()).unwrap();
-        ClientConfig::builder().with_root_certificates(roots).with_no_client_auth()
+        ClientConfig::builder_with_provider(tickwire_trust::crypto_provider())
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_root_certificates(roots)
+            .with_no_client_auth()
     }
 
     fn client(&self) -> reqwest::ClientBuilder {
@@ -152,7 +156,8 @@ async fn sockets_work_over_tls12() {
     let node = authority.node(&[]).await;
     let mut roots = RootCertStore::empty();
     roots.add(authority.root.clone()).unwrap();
-    let config = ClientConfig::builder_with_protocol_versions(&[&rustls::version::TLS12]);
+    let config = ClientConfig::builder_with_provider(tickwire_trust::crypto_provider());
+    let config = config.with_protocol_versions(&[&rustls::version::TLS12]).unwrap();
     let config = config.with_root_certificates(roots).with_no_client_auth();
     let stream = TcpStream::connect(node.addresses.http).await.unwrap();
     let url = format!("wss://{}/socket/websocket?vsn=2.0.0", node.addresses.http);

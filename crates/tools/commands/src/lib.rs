@@ -26,8 +26,7 @@ pub const EXIT_CODES: &str =
 
 /// Runs a command, prints its error, and returns its exit code.
 pub fn run(command: impl FnOnce() -> Outcome) -> ExitCode {
-    // A program may have chosen another provider, which works as well.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    tickwire_trust::install_crypto_provider();
     let Err(failure) = command() else { return ExitCode::SUCCESS };
     if let Some(message) = failure.message() {
         output::print_error(message);

@@ -316,7 +316,8 @@ async fn certificate_names_a_device_on_the_port_with_tls() {
 
     let mut roots = rustls::RootCertStore::empty();
     roots.add(authority.der().clone()).unwrap();
-    let config = rustls::ClientConfig::builder().with_root_certificates(roots);
+    let config = rustls::ClientConfig::builder_with_provider(tickwire_trust::crypto_provider());
+    let config = config.with_safe_default_protocol_versions().unwrap().with_root_certificates(roots);
     let config = config.with_client_auth_cert(vec![certificate.der().clone()], key.serialize_der().try_into().unwrap());
     let connector = tokio_rustls::TlsConnector::from(Arc::new(config.unwrap()));
     let stream = TcpStream::connect(cluster.port(1, "app_tls.gateway")).await.unwrap();

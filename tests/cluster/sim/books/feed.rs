@@ -66,7 +66,7 @@ impl Feed {
 
     /// Publishes at any node, with faults of its own until publishing stops.
     pub(super) async fn run(mut self, shared: Arc<Shared>, mut random: fastrand::Rng) {
-        for step in 1.. {
+        for step in 1..u64::MAX {
             sleep(Duration::from_millis(random.u64(20..150))).await;
             match random.u8(..60) {
                 _ if shared.has_stopped_publishing() => self.read(LAST_STEP),

@@ -2,7 +2,6 @@
 //!
 //! `saved` opens the data in `tests/compat/stored`. `running` lets a release write the same data first. In the modules for the kinds of data,
 //! `write` talks to the release and `expect` to this version. Saved data never changes, so a new kind needs a condition on the release.
-#![expect(clippy::print_stdout, reason = "a failure must name its release, and show the log of the site")]
 
 mod auctions;
 mod coap;

@@ -30,8 +30,7 @@ impl Product {
         let sets = own.iter().chain(sets).map(|set| (*set).to_owned()).collect();
         let config = Config::load(Sources { sets, ..Sources::default() }, tickwire_server::EXTENSIONS)
             .unwrap_or_else(|errors| panic!("{errors}"));
-        // Another test in this process may have installed it already.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        tickwire_trust::install_crypto_provider();
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
         let tasks = TaskTracker::new();
         let (address, stop) = {

@@ -107,7 +107,7 @@ impl Cluster {
     pub async fn stopped(plan: Plan) -> Self {
         static PROVIDER: Once = Once::new();
         PROVIDER.call_once(|| {
-            let _ = rustls::crypto::ring::default_provider().install_default();
+            tickwire_trust::install_crypto_provider();
         });
         let folder = tempfile::tempdir().unwrap();
         let mut discovery = plan.discovery;

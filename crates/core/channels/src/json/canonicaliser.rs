@@ -69,8 +69,8 @@ pub(super) struct Canonicaliser<'s, 'a> {
     /// The canonical form of the input up to `copied`. The input from there on has been canonical so far.
     out: Vec<u8>,
     copied: usize,
-    levels: SmallVec<[Level; 4]>,
-    keys: SmallVec<[Key; 16]>,
+    levels: SmallVec<Level, 4>,
+    keys: SmallVec<Key, 16>,
     rewritten_keys: Vec<u8>,
     /// Randomly seeded, so that clients cannot choose keys with colliding hashes.
     hasher: Option<RandomState>,

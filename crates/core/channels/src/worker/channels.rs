@@ -124,7 +124,7 @@ impl Turn<'_> {
         &mut self,
         handle: &ChannelHandle,
         msg_ref: Option<&Ref>,
-        effects: SmallVec<[Effect; 2]>,
+        effects: SmallVec<Effect, 2>,
         flow: Result<Flow, String>,
     ) {
         let ChannelAddress { socket: key, slot, .. } = handle.address();

@@ -79,7 +79,7 @@ impl Recorder for Counts {
         let new = || Arc::new(Count { value: AtomicU64::new(0), changed: Arc::clone(&self.changed) });
         let mut counters = self.counters.lock();
         let count = counters.entry(format!("{} {}", key.name(), labels.join(" "))).or_insert_with(new);
-        Counter::from_arc(Arc::clone(count))
+        Counter::from_arc(Arc::<Count>::clone(count))
     }
 
     fn register_gauge(&self, _: &Key, _: &Metadata<'_>) -> Gauge {

@@ -28,7 +28,7 @@ impl Balancer {
         let mut task = JoinSet::new();
         task.spawn(async move {
             let mut connections = JoinSet::new();
-            for turn in 0.. {
+            for turn in 0..usize::MAX {
                 let (mut incoming, _) = listener.accept().await.unwrap();
                 let Some(target) = known.lock().iter().copied().cycle().nth(turn) else { continue };
                 connections.spawn(async move {

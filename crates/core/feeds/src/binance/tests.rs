@@ -83,7 +83,6 @@ async fn perform(stream: TcpStream, script: Vec<Act>, asked: &parking_lot::Mutex
         return std::future::pending().await;
     }
     let refuse = matches!(script.first(), Some(Act::Refuse));
-    #[expect(clippy::result_large_err, reason = "the signature is the library's")]
     let answer = |request: &Request, response: Response| -> Result<Response, ErrorResponse> {
         *asked.lock() = request.uri().to_string();
         if refuse { Err(ErrorResponse::new(Some("no".to_owned()))) } else { Ok(response) }

@@ -39,7 +39,7 @@ impl SymbolBudget {
 
     pub(super) fn take(&self) -> Result<(), Rejection> {
         let more = |taken: usize| (taken < self.limit).then_some(taken + 1);
-        match self.taken.fetch_update(Ordering::Relaxed, Ordering::Relaxed, more) {
+        match self.taken.try_update(Ordering::Relaxed, Ordering::Relaxed, more) {
             Ok(_) => Ok(()),
             Err(_) => Err(Rejection::TooManySymbols { limit: self.limit }),
         }

@@ -23,7 +23,7 @@ pub(super) struct BatchTrades {
     key: usize,
     /// The latest event time before the batch.
     newest_ts: Option<i64>,
-    changes: SmallVec<[TradeChange; 1]>,
+    changes: SmallVec<TradeChange, 1>,
     auctions: Vec<(usize, ChangedAuction)>,
     /// The number of the update after which a trade has changed the value. A later update has the change.
     changed_after: Option<u64>,

@@ -310,7 +310,7 @@ fn read_lists(series: &pb::stored_bars::Series, length: i64, into: &mut Vec<Comp
         return None;
     }
     let (mut interval, mut price, first) = (0_i64, 0_i64, into.len());
-    for (index, ((step, steps), count)) in starts.iter().zip(prices.chunks_exact(4)).zip(counts).enumerate() {
+    for (index, ((step, steps), count)) in starts.iter().zip(prices.as_chunks::<4>().0).zip(counts).enumerate() {
         interval = interval.checked_add(*step)?;
         let digits = digits_of(index)?;
         let mantissas = [

@@ -66,7 +66,7 @@ pub(super) fn decode_volumes(
     }
     let untimed = all.len().checked_sub(volumes.accepted.len() / 2)?;
     let mut last = 0_i64;
-    for (totals, steps) in all[untimed..].iter_mut().zip(volumes.accepted.chunks_exact(2)) {
+    for (totals, steps) in all[untimed..].iter_mut().zip(volumes.accepted.as_chunks::<2>().0) {
         let first = last.wrapping_add(steps[0]);
         last = first.wrapping_add(steps[1]);
         totals.accepted = AcceptedPeriod { first, last };

@@ -114,7 +114,10 @@ impl Wide {
         if let Some((dividend, divisor)) = self.narrow().zip(divisor.narrow()) {
             return dividend.checked_div(divisor).map(Self::from);
         }
-        let mut remainder = Some(Self::ZERO).filter(|_| divisor != Self::ZERO)?;
+        if divisor == Self::ZERO {
+            return None;
+        }
+        let mut remainder = Self::ZERO;
         let mut quotient = Self::ZERO;
         for bit in (0..64 * LIMBS).rev() {
             remainder = remainder.checked_mul(2)?;

@@ -59,7 +59,7 @@ pub struct BodyNotes {
     /// What was not read, or may have another meaning.
     pub warnings: Vec<String>,
     /// The index and line of each record that is not on the line after the record before it.
-    pub(super) starts: SmallVec<[(usize, usize); 2]>,
+    pub(super) starts: SmallVec<(usize, usize), 2>,
 }
 
 impl BodyNotes {

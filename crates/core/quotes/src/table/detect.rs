@@ -35,7 +35,7 @@ const SPREAD_MAX: f64 = 2.0;
 /// The most rows of units and types below a header.
 const UNIT_ROWS_MAX: usize = 2;
 
-type Row<'a> = SmallVec<[&'a [u8]; 16]>;
+type Row<'a> = SmallVec<&'a [u8], 16>;
 
 /// A cell with several meanings, and the number of its line.
 type OpenCell = Option<(usize, String)>;
@@ -44,7 +44,7 @@ type OpenCell = Option<(usize, String)>;
 pub(super) struct Preview<'a> {
     lines: &'a [&'a [u8]],
     /// The delimiters that the table can have.
-    delimiters: SmallVec<[Delimiter; 5]>,
+    delimiters: SmallVec<Delimiter, 5>,
     /// `None` if the reader cannot pass named fields on.
     fields: Option<&'a FieldNames>,
 }
@@ -66,8 +66,8 @@ pub(super) enum Source {
 impl<'a> Preview<'a> {
     pub(super) fn new(lines: &'a [&'a [u8]], fields: Option<&'a FieldNames>) -> Self {
         let delimiters = match lines.iter().find_map(|line| separator(line)) {
-            Some(separator) => SmallVec::from_slice(&[separator]),
-            None => SmallVec::from_slice(&DELIMITERS),
+            Some(separator) => SmallVec::from(&[separator]),
+            None => SmallVec::from(&DELIMITERS),
         };
         Self { lines, delimiters, fields }
     }
@@ -533,7 +533,7 @@ fn has_orders<'a>(mut sides: impl Iterator<Item = &'a [u8]>) -> bool {
 }
 
 /// The cells of number columns that are not empty.
-fn numbers_of<'a>(columns: &[Column], cells: &Row<'a>, is_wanted: fn(Field) -> bool) -> SmallVec<[&'a [u8]; 6]> {
+fn numbers_of<'a>(columns: &[Column], cells: &Row<'a>, is_wanted: fn(Field) -> bool) -> SmallVec<&'a [u8], 6> {
     let wanted = |column: &Column| matches!(column, Column::Number(field) if is_wanted(*field));
     let cells = columns.iter().zip(cells).filter(|(column, _)| wanted(column)).map(|(_, cell)| *cell);
     cells.filter(|cell| !numbers::is_missing(cell)).collect()

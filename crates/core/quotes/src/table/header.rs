@@ -210,7 +210,7 @@ impl Meaning {
 }
 
 /// A name without blanks, punctuation and capital letters. Units in brackets are dropped, and so is a translation after a `/`.
-pub(super) fn normalized(name: &[u8]) -> SmallVec<[u8; 32]> {
+pub(super) fn normalized(name: &[u8]) -> SmallVec<u8, 32> {
     let translation = name.iter().position(|byte| *byte == b'/').filter(|at| !name[*at..].is_ascii());
     let name = &name[..translation.unwrap_or(name.len())];
     let end = name.iter().position(|byte| *byte == b'(').unwrap_or(name.len());
@@ -356,11 +356,11 @@ impl Header {
         fields: Option<&FieldNames>,
     ) -> Result<Self, TableError> {
         let is_ctp = CtpTimes::find(names).is_some();
-        let names: SmallVec<[&[u8]; 16]> =
+        let names: SmallVec<&[u8], 16> =
             names.iter().map(|name| if is_ctp { ctp::field_name(name, fields) } else { name }).collect();
         let names = names.as_slice();
 
-        let mut meanings: SmallVec<[Meaning; 16]> = names.iter().map(|name| Meaning::among(name, fields)).collect();
+        let mut meanings: SmallVec<Meaning, 16> = names.iter().map(|name| Meaning::among(name, fields)).collect();
         settle_levels(&mut meanings);
         let instrument = settle_instrument(names, &mut meanings, first_value);
         // A body with a column of symbols is accepted without these times, which have no zone.
@@ -511,10 +511,10 @@ pub(super) fn is_size(name: &[u8]) -> bool {
 }
 
 /// The rank and index of each column with times, best first. In a file, a column that is empty in the first rows is not the best one.
-fn times_by_rank(meanings: &[Meaning], first_value: FirstValue<'_>, source: Source) -> SmallVec<[(u8, usize); 4]> {
+fn times_by_rank(meanings: &[Meaning], first_value: FirstValue<'_>, source: Source) -> SmallVec<(u8, usize), 4> {
     let time =
         |(at, meaning): (usize, &Meaning)| if let Meaning::Time(rank) = meaning { Some((*rank, at)) } else { None };
-    let mut times: SmallVec<[(u8, usize); 4]> = meanings.iter().enumerate().filter_map(time).collect();
+    let mut times: SmallVec<(u8, usize), 4> = meanings.iter().enumerate().filter_map(time).collect();
     times.sort_unstable();
     if times.len() > 1 && source == Source::File {
         let filled = times.iter().position(|(_, at)| first_value(*at, has_digit).is_some()).unwrap_or_default();

@@ -192,20 +192,20 @@ fn separated(cell: &[u8], decimals: Decimals) -> Separated {
 }
 
 /// The number without a currency sign and without blanks or apostrophes between thousands. `None` if it has none of them.
-fn bare(cell: &[u8]) -> Option<SmallVec<[u8; 64]>> {
+fn bare(cell: &[u8]) -> Option<SmallVec<u8, 64>> {
     if cell.iter().all(|byte| byte.is_ascii_digit() || matches!(byte, b',' | b'.')) {
         return None;
     }
     let text = std::str::from_utf8(cell).ok()?.trim_matches(is_currency_or_blank);
     let mut groups = text.split([' ', '\u{a0}', '\u{202f}', '\u{2009}', '\'', '’']);
-    let mut bare = SmallVec::from_slice(groups.next()?.as_bytes());
+    let mut bare = SmallVec::from(groups.next()?.as_bytes());
     for group in groups {
         let has_three = group.as_bytes().get(..3).is_some_and(is_digits)
             && !group.as_bytes().get(3).is_some_and(u8::is_ascii_digit);
         if !has_three || !is_digits(&bare) {
             return None;
         }
-        bare.extend_from_slice(group.as_bytes());
+        bare.extend(group.as_bytes());
     }
     let is_part = |byte: &u8| byte.is_ascii_digit() || matches!(byte, b',' | b'.');
     (bare.first().is_some_and(u8::is_ascii_digit) && bare.iter().all(is_part)).then_some(bare)
@@ -255,10 +255,10 @@ fn is_grouped(text: &[u8], separator: u8) -> bool {
 
 /// Parses the digits of `whole`, and a decimal point before `fraction`.
 fn joined(whole: &[u8], fraction: Option<&[u8]>) -> Separated {
-    let mut text: SmallVec<[u8; 64]> = whole.iter().copied().filter(u8::is_ascii_digit).collect();
+    let mut text: SmallVec<u8, 64> = whole.iter().copied().filter(u8::is_ascii_digit).collect();
     if let Some(fraction) = fraction {
         text.push(b'.');
-        text.extend_from_slice(fraction);
+        text.extend(fraction);
     }
     Decimal::parse(&text).map_or(Separated::No, Separated::Number)
 }

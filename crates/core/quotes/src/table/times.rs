@@ -85,9 +85,9 @@ impl Calendar {
         if self.small == SmallTime::Days {
             return self.add(date, clock);
         }
-        let mut cell = SmallVec::<[u8; 64]>::from_slice(date);
+        let mut cell = SmallVec::<u8, 64>::from(date);
         cell.push(b' ');
-        cell.extend_from_slice(clock);
+        cell.extend(clock);
         self.calendar(&cell)
     }
 
@@ -276,7 +276,7 @@ struct Clock {
     minute: i64,
     second: i64,
     /// The digits after the second.
-    fraction: SmallVec<[u8; 16]>,
+    fraction: SmallVec<u8, 16>,
     zone: Option<i64>,
 }
 
@@ -331,7 +331,7 @@ impl Clock {
 
     /// The time on a day, in microseconds since the Unix epoch.
     fn on(&self, [year, month, day]: [i64; 3], zone: i64) -> Option<i64> {
-        let mut text = SmallVec::<[u8; 64]>::new();
+        let mut text = SmallVec::<u8, 64>::new();
         for (number, digits, end) in [
             (year, 4, b'-'),
             (month, 2, b'-'),
@@ -345,14 +345,14 @@ impl Clock {
         }
         text.push(b'0');
         text.truncate(text.len() - usize::from(!self.fraction.is_empty()));
-        text.extend_from_slice(&self.fraction);
+        text.extend(&self.fraction);
         text.push(b'Z');
         parse_ts(&text).ok()?.checked_sub(zone * 60_000_000)
     }
 }
 
 /// Appends a number with this many digits. `None` if it has more.
-fn push_number(text: &mut SmallVec<[u8; 64]>, number: i64, digits: u32) -> Option<()> {
+fn push_number(text: &mut SmallVec<u8, 64>, number: i64, digits: u32) -> Option<()> {
     for place in (0..digits).rev() {
         text.push(b'0' + u8::try_from(number / 10_i64.pow(place) % 10).ok()?);
     }

@@ -54,7 +54,7 @@ const LAST_PRICES: &[&str] = &["last", "lastprice", "lasttrade", "lasttradeprice
 pub(super) struct TradeLayout {
     pub(super) rows: TradeRows,
     /// The index and the content of each column.
-    pub(super) columns: SmallVec<[(usize, TradeColumn); 5]>,
+    pub(super) columns: SmallVec<(usize, TradeColumn), 5>,
 }
 
 /// The names of a table.

@@ -9,7 +9,7 @@ use rustls::{
         danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
         verify_server_cert_signed_by_trust_anchor,
     },
-    crypto::{CryptoProvider, ring, verify_tls12_signature, verify_tls13_signature},
+    crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature},
     pki_types::{CertificateDer, ServerName, UnixTime},
     server::ParsedCertificate,
 };
@@ -38,7 +38,7 @@ pub(super) fn client_config(address: &Address) -> Result<ClientConfig, TlsError>
 }
 
 fn with_server_check(check: CertificateCheck, contents: &TlsContents) -> Result<Builder, TlsError> {
-    let provider = Arc::new(ring::default_provider());
+    let provider = tickwire_trust::crypto_provider();
     let config = ClientConfig::builder_with_provider(Arc::clone(&provider)).with_safe_default_protocol_versions();
     let config = config.expect("ring supports the default versions");
     let authorities = match check {

@@ -80,7 +80,7 @@ async fn process() {
     let folder = PathBuf::from(env::var_os(FOLDER).expect("Writer::start names the folder"));
     let store = tickwire_store::open(StoreConfig::Embedded(EmbeddedConfig::new(folder))).await.unwrap();
     let first = last_batch(&*store).await + 1;
-    for seq in first.. {
+    for seq in first..=u64::MAX {
         commit_batch(&*store, seq).await.unwrap();
         println!("committed {seq}");
         // Kills then also hit folds, and commits that bypass the journal.

@@ -38,7 +38,7 @@ pub(crate) struct BurstId(u32);
 
 /// Messages of one topic, in order. They are either all lossless, or all updates with consecutive numbers.
 pub(crate) struct Burst {
-    messages: SmallVec<[Message; 1]>,
+    messages: SmallVec<Message, 1>,
     /// The stamp of the first of these messages.
     first_stamp: Option<Stamp>,
     /// Whether the frames can be written as batches have them.
@@ -52,7 +52,7 @@ pub(crate) struct Burst {
     /// The time at which the oldest update was accepted.
     oldest_accepted_at: Instant,
     /// Channels that must not receive some of the messages.
-    excluded: SmallVec<[OriginId; 2]>,
+    excluded: SmallVec<OriginId, 2>,
     /// The frames of several messages, or of a merged one. Allocated on first use, because most bursts have one message, which has its frame.
     frames: OnceCell<Box<[OnceCell<Option<Bytes>>; ENCODINGS]>>,
     /// The number of sockets that were written this burst since the clock was last read.
@@ -243,7 +243,7 @@ impl Burst {
             [one] => encoding.merged_frame(one.broadcast(batches), self.n()),
             all => {
                 let frames = all.iter().map(|message| encoding.frame(message.broadcast(batches)));
-                let frames: Option<SmallVec<[&Bytes; 16]>> = frames.collect();
+                let frames: Option<SmallVec<&Bytes, 16>> = frames.collect();
                 let frames = frames?;
                 let mut bytes = Vec::with_capacity(frames.iter().map(|frame| frame.len()).sum());
                 for frame in frames {

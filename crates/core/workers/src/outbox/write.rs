@@ -161,10 +161,10 @@ impl Outbox {
 
     /// Makes one system call. Only data that the socket has accepted counts as written, because the rest may still be replaced.
     fn write_some(&mut self, socket: &mut impl Write, tally: &mut Tally) -> io::Result<()> {
-        let mut cursor_updates: SmallVec<[Option<CursorUpdate>; FRAMES_PER_WRITE]> = SmallVec::new();
+        let mut cursor_updates: SmallVec<Option<CursorUpdate>, FRAMES_PER_WRITE> = SmallVec::new();
         let result = {
             let Self { encoding, entries, joins, rewrites, .. } = self;
-            let mut pieces: SmallVec<[Piece<'_>; FRAMES_PER_WRITE]> = SmallVec::new();
+            let mut pieces: SmallVec<Piece<'_>, FRAMES_PER_WRITE> = SmallVec::new();
             for entry in entries.iter().take(FRAMES_PER_WRITE) {
                 let (mut piece, cursor_update) = piece_of(entry, encoding, joins);
                 if let Entry::Latest { slot, .. } = entry

@@ -169,7 +169,7 @@ impl Mailbox {
     /// Whether the channel must wait for its socket now. The count then begins again.
     pub(super) fn needs_flush(&self) -> bool {
         let reset = |bytes| (bytes > UNFLUSHED_BYTES_MAX).then_some(0);
-        self.unflushed_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, reset).is_ok()
+        self.unflushed_bytes.try_update(Ordering::Relaxed, Ordering::Relaxed, reset).is_ok()
     }
 
     pub(super) fn poll_next(&self, task: &Waker, reads_topics: bool) -> Poll<Input> {

@@ -132,7 +132,7 @@ impl CustomListener {
                 return reason;
             }
             let now = Instant::now();
-            let login_by = Some(login_by).filter(|_| !inbox.is_logged_in());
+            let login_by = (!inbox.is_logged_in()).then_some(login_by);
             if login_by.is_some_and(|at| at <= now) {
                 let detail =
                     format_args!("{peer}: no login at the port {:?} in limits.header_timeout", self.entry.name);

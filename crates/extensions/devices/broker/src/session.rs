@@ -38,7 +38,7 @@ pub struct Queued {
     /// Whether it is marked as retained.
     pub retain: bool,
     /// The numbers of the subscriptions that it belongs to.
-    pub subscription_ids: SmallVec<[u32; 1]>,
+    pub subscription_ids: SmallVec<u32, 1>,
 }
 
 /// The next packet for the client.
@@ -213,7 +213,7 @@ impl Session {
 
     /// Adds a message. Returns the messages that had to be dropped for it, the oldest first. A message that is larger
     /// than the limit waits alone.
-    pub(crate) fn push(&mut self, queued: Queued, limits: SessionLimits) -> SmallVec<[Queued; 1]> {
+    pub(crate) fn push(&mut self, queued: Queued, limits: SessionLimits) -> SmallVec<Queued, 1> {
         let mut dropped = SmallVec::new();
         let len = queued.message.len();
         while self.waiting_messages() >= limits.messages || self.bytes + len > limits.bytes {

@@ -32,7 +32,7 @@ pub enum Packet<'a> {
         /// For the response.
         packet_id: u16,
         /// The filters of the subscriptions.
-        filters: SmallVec<[&'a str; 4]>,
+        filters: SmallVec<&'a str, 4>,
     },
     /// Is still there.
     PingReq,
@@ -92,7 +92,7 @@ pub struct Subscribe<'a> {
     /// A number that the messages of these subscriptions carry.
     pub subscription_id: Option<u32>,
     /// The filters, which may be invalid.
-    pub filters: SmallVec<[(&'a str, SubscribeOptions); 2]>,
+    pub filters: SmallVec<(&'a str, SubscribeOptions), 2>,
 }
 
 /// The options of a subscription.

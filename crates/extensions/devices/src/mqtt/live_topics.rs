@@ -42,7 +42,7 @@ pub(super) struct LiveSubscription {
     /// Whether it wants the first value, as its retained message.
     pub(super) wants_retained: bool,
     /// The subscription identifiers that the messages carry.
-    pub(super) numbers: SmallVec<[u32; 1]>,
+    pub(super) numbers: SmallVec<u32, 1>,
 }
 
 impl LiveSubscription {

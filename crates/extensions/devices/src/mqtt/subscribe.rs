@@ -29,7 +29,7 @@ impl NewSubscription {
 impl Turn<'_> {
     pub(super) fn subscribe(&mut self, key: usize, client: &MqttClient, subscribe: &Subscribe<'_>) {
         let mut added = Vec::new();
-        let mut results: SmallVec<[Result<Qos, Reason>; 4]> = SmallVec::new();
+        let mut results: SmallVec<Result<Qos, Reason>, 4> = SmallVec::new();
         for (filter, options) in &subscribe.filters {
             match self.subscribe_to(client, filter, *options, subscribe.subscription_id) {
                 Ok(new) => {

@@ -324,7 +324,10 @@ fn read_batch(reader: &mut BlockReader, from: u64, end: u64) -> Result<Read, Log
             // The checksum of the block makes a wrong length unlikely. It would give an empty message, which the core
             // cluster refuses.
             let length = rest.try_get_u32_le().map_or(0, |length| length as usize).min(rest.len());
-            messages.extend(Some(rest.split_to(length)).filter(|_| position >= at));
+            let message = rest.split_to(length);
+            if position >= at {
+                messages.push(message);
+            }
         }
     }
     Ok(Read::Messages(messages))

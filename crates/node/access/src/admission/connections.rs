@@ -241,7 +241,7 @@ impl ConnectionLimiter {
 
 fn take(count: &Arc<AtomicUsize>, max: usize) -> Option<ConnectionPermit> {
     let one_more = |taken| (taken < max).then_some(taken + 1);
-    let taken = count.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_more);
+    let taken = count.try_update(Ordering::Relaxed, Ordering::Relaxed, one_more);
     taken.is_ok().then(|| ConnectionPermit(Arc::clone(count)))
 }
 

@@ -4,7 +4,7 @@ use std::{fmt::Display, path::Path, sync::Arc};
 
 use ring::digest::{SHA256, digest};
 use rustls::server::{WebPkiClientVerifier, danger::ClientCertVerifier};
-use tickwire_config::certificates::{IdentityError, check_authority, provider, read};
+use tickwire_config::certificates::{IdentityError, check_authority, read};
 use tickwire_trust::{BadAuthority, parse_authorities};
 
 const SETTING: &str = "client_ca";
@@ -28,7 +28,7 @@ impl ClientCa {
             expected: "the certificates of the CAs that sign client certificates",
         };
         let roots = parse_authorities(&text, BadAuthority::Skip).map_err(|error| unusable(&error))?;
-        let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider());
+        let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), tickwire_trust::crypto_provider());
         let verifier = verifier.allow_unauthenticated().build().map_err(|error| unusable(&error))?;
         Ok(Self { verifier, digest: digest(&SHA256, &text).as_ref().to_vec() })
     }

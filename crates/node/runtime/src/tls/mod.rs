@@ -17,10 +17,7 @@ use rustls::{
     sign::{CertifiedKey, SingleCertAndKey},
 };
 use tickwire_cluster::Validity;
-use tickwire_config::{
-    certificates,
-    certificates::{Identity, IdentityError, TlsFiles},
-};
+use tickwire_config::certificates::{Identity, IdentityError, TlsFiles};
 use tickwire_timing::Throttle;
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
@@ -180,7 +177,7 @@ impl Served {
 /// which saves a signature for each and needs no memory on the server. The ticket keys are created with each
 /// certificate, so that no session outlives it.
 fn config(certified: CertifiedKey, clients: Option<Arc<dyn ClientCertVerifier>>) -> ServerConfig {
-    let builder = ServerConfig::builder_with_provider(certificates::provider())
+    let builder = ServerConfig::builder_with_provider(tickwire_trust::crypto_provider())
         .with_safe_default_protocol_versions()
         .expect("ring has cipher suites for both versions");
     let builder = match clients {

@@ -85,7 +85,7 @@ impl Cell<'_> {
 /// written.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Cells<const COUNT: usize = CELLS_MAX> {
-    json: SmallVec<[u8; 192]>,
+    json: SmallVec<u8, 192>,
     places: [Place; COUNT],
 }
 
@@ -109,7 +109,7 @@ impl<const COUNT: usize> Cells<COUNT> {
                 places[index] = place_of(json, value).unwrap_or_default();
             }
         }
-        Self { json: SmallVec::from_slice(json), places }
+        Self { json: SmallVec::from(json), places }
     }
 
     /// Reads from the cache lines that a comparison usually needs.

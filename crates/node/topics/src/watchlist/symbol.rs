@@ -83,7 +83,7 @@ struct Watchers {
     all: Slab<Watcher>,
     /// The keys of the watchers that wait for the next change. A removed watcher's key can be reused, which only
     /// causes a needless wake-up.
-    parked: SmallVec<[usize; 4]>,
+    parked: SmallVec<usize, 4>,
     /// Whether the queue may have messages.
     has_news: bool,
 }

@@ -167,8 +167,7 @@ impl SavedRows for CounterRows {
 /// The other tests of this folder read its topic by every protocol.
 #[tokio::test(flavor = "multi_thread")]
 async fn extension_adds_a_route_a_stored_row_a_drain_step_and_a_check() {
-    // Another test of this process may have been first.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    tickwire_trust::install_crypto_provider();
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("tickwire.toml");
     let store = format!("store = {{kind = 'embedded', path = '{}'}}", folder.path().join("data").display());

@@ -59,8 +59,7 @@ pub(super) struct RunningNode {
 
 impl Nodes {
     pub(super) async fn start() -> Self {
-        // Another test of this process may have been first.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        tickwire_trust::install_crypto_provider();
         let folder = tempfile::tempdir().unwrap();
         let write = |name: &str, text: &str| {
             fs::write(folder.path().join(name), text).unwrap();

@@ -1,7 +1,5 @@
 //! `bars.calendar`.
 
-use std::io::Write as _;
-
 use super::*;
 
 const CALENDAR: &str = "{\"entries\": {\r\n\"Forex-oanda-[*]\": {\"exchangeTimeZone\": \"America/New_York\", \"weekdays\": \"17:03-16:58\"},\r\n\"*\": \

@@ -100,7 +100,6 @@ impl Case {
 }
 
 /// Runs each case on a new socket and reports all that fail.
-#[expect(clippy::print_stdout, reason = "the number of cases is for people who run the tests by hand")]
 fn run_all(name: &str, cases: &[Case], connect: impl Fn() -> Raw) {
     let failed: Vec<_> = cases
         .iter()

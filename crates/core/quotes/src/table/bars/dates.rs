@@ -8,7 +8,7 @@ use crate::table::times::DateOrder;
 pub(super) fn respelled(cell: &[u8]) -> Cow<'_, [u8]> {
     let is_usual = cell.get(..4).is_some_and(|year| year.iter().all(u8::is_ascii_digit))
         && cell.iter().take(8).all(u8::is_ascii_graphic);
-    let text = Some(cell).filter(|_| !is_usual).and_then(respell);
+    let text = if is_usual { None } else { respell(cell) };
     text.map_or(Cow::Borrowed(cell), |text| Cow::Owned(text.into_bytes()))
 }
 

@@ -31,7 +31,7 @@ const COLUMNS_MAX: usize = 10_000;
 /// The most names of unread columns in a note.
 const UNREAD_SHOWN_MAX: usize = 10;
 
-pub(super) type CellList<'a> = SmallVec<[&'a [u8]; 12]>;
+pub(super) type CellList<'a> = SmallVec<&'a [u8], 12>;
 
 /// The origin of a layout, as far as it changes the meaning.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

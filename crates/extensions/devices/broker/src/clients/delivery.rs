@@ -151,7 +151,7 @@ impl Broker {
     pub(crate) fn deliver(
         self: &Arc<Self>,
         session: &Arc<ClientSession>,
-        messages: SmallVec<[Queued; 1]>,
+        messages: SmallVec<Queued, 1>,
         pending: &mut Pending,
     ) -> bool {
         let mut state = session.state.lock();
@@ -169,7 +169,7 @@ impl Broker {
         &self,
         session: &Arc<ClientSession>,
         state: &mut SessionState,
-        mut messages: SmallVec<[Queued; 1]>,
+        mut messages: SmallVec<Queued, 1>,
         pending: &mut Pending,
     ) {
         if !state.has_connection() {

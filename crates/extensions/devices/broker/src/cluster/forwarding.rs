@@ -45,7 +45,7 @@ impl Broker {
         self: &Arc<Self>,
         session: &Arc<ClientSession>,
         state: &SessionState,
-        messages: SmallVec<[Queued; 1]>,
+        messages: SmallVec<Queued, 1>,
         pending: &mut Pending,
     ) {
         let messages: Vec<_> = messages.into_iter().filter(|queued| queued.qos > Qos::AtMostOnce).collect();

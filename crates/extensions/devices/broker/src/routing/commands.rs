@@ -11,7 +11,7 @@ use futures_channel::oneshot;
 use futures_util::future::join_all;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 use tickwire_faults::mutated;
 use tickwire_pubsub::NodeId;
 
@@ -94,7 +94,7 @@ pub(crate) struct Devices {
 }
 
 /// The connected sessions of one device, the oldest connection first.
-type Connected = SmallVec<[Arc<ClientSession>; 1]>;
+type Connected = SmallVec<Arc<ClientSession>, 1>;
 
 #[derive(Debug)]
 struct PendingCommand {
@@ -303,7 +303,7 @@ impl Broker {
         let message = Message::new(topic, payload, properties, qos, false).published_at(self.host.unix_us());
         let message = Arc::new(message.expiring(Some(self.now().saturating_add(millis(deadline)))));
         let queued = Queued { message, qos, retain: false, subscription_ids: SmallVec::new() };
-        self.deliver(&session, smallvec![queued], &mut Pending::default());
+        self.deliver(&session, SmallVec::from([queued]), &mut Pending::default());
         if qos == Qos::AtMostOnce && !wants_reply {
             return CommandOutcome::Sent;
         }

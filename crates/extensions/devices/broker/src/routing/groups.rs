@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// Some shared subscriptions, each by the key of its members.
-pub(crate) type GroupKeys = SmallVec<[DirectoryKey; 2]>;
+pub(crate) type GroupKeys = SmallVec<DirectoryKey, 2>;
 
 /// The keys by which nodes know the members of a shared subscription.
 #[derive(Debug, Clone, Copy)]
@@ -88,7 +88,7 @@ impl Broker {
         message: &Message,
         choice: GroupChoice<'_>,
         declined: &mut GroupKeys,
-    ) -> SmallVec<[&'t Subscriber; 2]> {
+    ) -> SmallVec<&'t Subscriber, 2> {
         let key_of = |member: &Subscriber| member.subscription.group.as_ref().map(|group| group.members);
         members.sort_by_key(|member| key_of(member));
         let turn = match message.qos {

@@ -173,7 +173,7 @@ impl Broker {
         let changed_at = if message.retain { self.retained.read().changed_at(&message.topic) } else { None };
         let now = self.host.unix_us().max(changed_at.map_or(0, |before| before.saturating_add(1)));
         let after = |last: i64| now.max(last.saturating_add(1));
-        let last = self.last_published_us.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |last| Some(after(last)));
+        let last = self.last_published_us.try_update(Ordering::Relaxed, Ordering::Relaxed, |last| Some(after(last)));
         after(last.unwrap_or(0))
     }
 

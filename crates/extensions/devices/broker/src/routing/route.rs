@@ -53,7 +53,7 @@ impl Broker {
                 && (!must_fit || subscriber.can_get(message))
         };
         let mut routed = Routed::default();
-        let mut found: SmallVec<[&Subscriber; 4]> = SmallVec::new();
+        let mut found: SmallVec<&Subscriber, 4> = SmallVec::new();
         let mut filters = 0;
         let mut is_withheld = false;
         tree.find(&message.topic, |subscribers| {
@@ -108,7 +108,7 @@ impl Broker {
         routed: &mut Routed,
     ) {
         let each = of_client.iter().map(|subscriber| subscriber.subscription.subscribed.queued(message));
-        let mut messages: SmallVec<[Queued; 1]> = each.collect();
+        let mut messages: SmallVec<Queued, 1> = each.collect();
         if messages.len() > 1 && of_client.iter().any(|subscriber| subscriber.is_by_name()) {
             combine(&mut messages);
         }
@@ -138,8 +138,8 @@ impl Subscriber {
 /// Makes one message of those for several subscriptions of a client, with the highest QoS. A client that has subscribed
 /// to a topic by its name expects each message once. With wildcards alone it gets one for each subscription
 /// (MQTT-3.3.4-2).
-fn combine(messages: &mut SmallVec<[Queued; 1]>) {
-    let others: SmallVec<[Queued; 1]> = messages.drain(1..).collect();
+fn combine(messages: &mut SmallVec<Queued, 1>) {
+    let others: SmallVec<Queued, 1> = messages.drain(1..).collect();
     for other in others {
         let first = &mut messages[0];
         first.qos = first.qos.max(other.qos);

@@ -3,7 +3,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 use tickwire_faults::mutated;
 
 use super::{Origin, Published, Refusal};
@@ -222,7 +222,7 @@ impl Broker {
         self.spawn("mqtt kept messages", async move {
             for message in broker.take_kept_messages(&subscribed.filter).await {
                 let queued = Queued { retain: false, ..subscribed.queued(&message) };
-                broker.deliver(&session, smallvec![queued], &mut Pending::default());
+                broker.deliver(&session, SmallVec::from([queued]), &mut Pending::default());
             }
         });
     }

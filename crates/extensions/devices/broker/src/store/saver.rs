@@ -71,7 +71,7 @@ struct UnsavedRow {
     /// Whether the store may have the row already.
     may_exist: bool,
     /// The acknowledgements that wait for the row.
-    waiting: SmallVec<[Arc<WaitGuard>; 1]>,
+    waiting: SmallVec<Arc<WaitGuard>, 1>,
 }
 
 impl UnsavedRow {
@@ -187,7 +187,7 @@ impl Saver {
     }
 
     /// Does not save a row any more, because another node will. Returns the acknowledgements that wait for it.
-    pub(super) fn leave(&self, key: RowKey) -> SmallVec<[Arc<WaitGuard>; 1]> {
+    pub(super) fn leave(&self, key: RowKey) -> SmallVec<Arc<WaitGuard>, 1> {
         let mut rows = self.rows.lock();
         rows.left.insert(key);
         let waiting = rows.rows.remove(&key).map(|row| row.waiting).unwrap_or_default();

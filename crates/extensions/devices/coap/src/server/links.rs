@@ -107,7 +107,7 @@ impl Server {
         self.link_closed(peer);
     }
 
-    fn clients_of(&self, peer: Peer) -> SmallVec<[usize; 1]> {
+    fn clients_of(&self, peer: Peer) -> SmallVec<usize, 1> {
         let clients = self.sender.links.get(&peer).into_iter().flat_map(|link| link.clients.values());
         clients.filter_map(|client| self.index_of(*client)).collect()
     }

@@ -29,9 +29,9 @@ struct ObserverOutlet<'a> {
     index: usize,
     observers: &'a mut [Observer],
     /// The packet identifiers of the messages that need no acknowledgement.
-    finished: SmallVec<[u16; 4]>,
+    finished: SmallVec<u16, 4>,
     /// The sent messages that are not retained, each with the positions of its observer and its observation.
-    unretained: SmallVec<[(usize, usize, Arc<Message>); 4]>,
+    unretained: SmallVec<(usize, usize, Arc<Message>), 4>,
     /// An observation that must end before the next message: the position of its observer, its own, and the cause.
     refused: Option<(usize, usize, Refusal)>,
 }

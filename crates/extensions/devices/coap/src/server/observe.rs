@@ -263,7 +263,7 @@ impl Server {
             let filter = replaced.filter.clone();
             let is_other_program = peer != wanted.peer && replaced.token != wanted.saved.token;
             let refusal = RefusalKind::Replaced.because("the client observes this at another address");
-            self.remove_observation(index, position, number, Some(&refusal).filter(|_| is_other_program));
+            self.remove_observation(index, position, number, is_other_program.then_some(&refusal));
             if filter != wanted.saved.filter {
                 self.unobserved(index, &filter, peer);
             }

@@ -141,7 +141,7 @@ pub(super) struct Delivery {
     /// It is sent instead of the first block, when the client has all others.
     pub(super) last_block: Option<LastBlock>,
     /// The ids under which it was sent.
-    pub(super) sent: SmallVec<[SentId; 1]>,
+    pub(super) sent: SmallVec<SentId, 1>,
     /// This other address of the client has rejected it, so the address belongs to another program.
     pub(super) rejected_by: Option<Peer>,
     /// How often a request from the client has restarted its retransmissions.
@@ -417,8 +417,7 @@ impl Sender {
         let peer = observer.peer;
         let header = Header { kind: Kind::NonConfirmable, message_id: self.take_id(index, peer, observer.trust) };
         let endpoint = self.addresses.endpoint(peer, observer.trust, self.now);
-        let mut end =
-            Outgoing::new(Some(header).filter(|_| !peer.transport.is_reliable()), refusal.kind.status(), token);
+        let mut end = Outgoing::new((!peer.transport.is_reliable()).then_some(header), refusal.kind.status(), token);
         if refusal.kind.status() == Code::UNAVAILABLE {
             // The clients of a node that stops must not all return at once.
             end.number(option::MAX_AGE, self.random.u32(1..=5));

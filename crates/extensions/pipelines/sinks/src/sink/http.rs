@@ -347,7 +347,7 @@ impl Secrets {
         let mut secrets = Self::default();
         secrets.add(url.password());
         // A user without a password is a token.
-        secrets.add(Some(url.username()).filter(|_| url.password().is_none()));
+        secrets.add(url.password().is_none().then_some(url.username()));
         secrets.add(url.path().split('/').filter(|segment| segment.len() >= SEGMENT_BYTES_MIN));
         let written = url.query().unwrap_or_default().split('&').filter(|pair| !pair.is_empty());
         for (pair, (name, decoded)) in written.zip(url.query_pairs()) {

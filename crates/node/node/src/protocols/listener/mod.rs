@@ -150,7 +150,7 @@ impl Port {
     /// Accepts WebSocket upgrades without the HTTP server, which saves most of their cost when many clients reconnect.
     /// With TLS the HTTP server handles them.
     pub fn with_sockets(self, sockets: SocketUpgrades) -> Self {
-        Self { sockets: Some(sockets).filter(|_| self.tls.is_none()), ..self }
+        Self { sockets: self.tls.is_none().then_some(sockets), ..self }
     }
 
     /// Serves a route before the router.
