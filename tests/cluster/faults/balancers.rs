@@ -105,7 +105,7 @@ async fn start(
     let file = folder.join(format!("{program}.conf"));
     fs::write(&file, example(program, front, nodes)).unwrap();
     let arguments = arguments(file.to_str().unwrap(), folder.to_str().unwrap());
-    let unpacked = env::current_exe().unwrap().ancestors().nth(3).unwrap().join("tools").join(program);
+    let unpacked = tickwire_tests::target::tools().join(program);
     let mut command = if unpacked.is_file() { command(unpacked) } else { command(program) };
     let child = command.args(arguments).spawn();
     let child = child.unwrap_or_else(|error| panic!("{program}: {error}; make test-tools installs it"));

@@ -1,7 +1,6 @@
 //! This version and the next one on one store. The next one is `tests/tools/next_version.rs`.
 
 use std::{
-    env,
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
@@ -25,8 +24,7 @@ const NEW_FIELD: &[u8] = &[0xc0, 0x3e, 7];
 const PACE: Pace = Pace { every: Duration::from_millis(50), batch: 1 };
 
 fn next_version() -> PathBuf {
-    let folder = env::current_exe().unwrap().ancestors().nth(2).unwrap().to_owned();
-    let program = folder.join("examples/next_version");
+    let program = tickwire_tests::target::programs().join("examples/next_version");
     assert!(program.is_file(), "{} is missing: make next-version builds it", program.display());
     program
 }

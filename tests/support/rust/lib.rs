@@ -27,6 +27,7 @@ pub mod network;
 mod process;
 pub mod relay;
 pub mod socket;
+pub mod target;
 pub mod versions;
 pub mod workspace;
 

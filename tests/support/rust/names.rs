@@ -1,6 +1,6 @@
 //! A DNS server with records that a test can change: CoreDNS, as in Kubernetes.
 
-use std::{env, fs, net::SocketAddr, path::PathBuf};
+use std::{fs, net::SocketAddr, path::PathBuf};
 
 use tempfile::TempDir;
 use tokio::{net::TcpStream, process::Child};
@@ -53,8 +53,7 @@ fn write_zone(folder: &TempDir, nodes: &[SocketAddr]) {
 }
 
 fn binary() -> PathBuf {
-    let target = || env::current_exe().unwrap().ancestors().nth(3).unwrap().join("tools");
-    let binary = env::var_os("TICKWIRE_TOOLS").map_or_else(target, PathBuf::from).join("coredns");
+    let binary = crate::target::tools().join("coredns");
     assert!(binary.exists(), "{} is missing: run tests/tools/install/coredns", binary.display());
     binary
 }

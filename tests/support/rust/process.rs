@@ -54,7 +54,7 @@ pub(crate) fn with_common_sets(own: impl IntoIterator<Item = String>) -> Vec<Str
 /// If the file is missing.
 #[must_use]
 pub fn binary() -> PathBuf {
-    let built = || env::current_exe().unwrap().parent().unwrap().parent().unwrap().join("tickwire");
+    let built = || crate::target::programs().join("tickwire");
     let path = env::var_os("TICKWIRE_BIN").map_or_else(built, PathBuf::from);
     assert!(path.is_file(), "{} is missing; run: make debug-binary", path.display());
     path

@@ -1,6 +1,6 @@
 //! Released versions. `tests/tools/install/versions` builds the last one from its commit.
 
-use std::{env, path::PathBuf};
+use std::path::PathBuf;
 
 use serde::Deserialize;
 
@@ -20,9 +20,7 @@ pub struct Version {
 #[must_use]
 pub fn newest_release() -> Version {
     let name = names().pop().expect("versions.toml lists a release");
-    // …/target/debug/deps/faults-0123
-    let target = env::current_exe().unwrap().ancestors().nth(3).unwrap().join("versions");
-    let program = target.join(&name).join("tickwire");
+    let program = crate::target::programs().with_file_name("versions").join(&name).join("tickwire");
     assert!(program.is_file(), "{} is missing: `make last-release` builds it", program.display());
     Version { name, program }
 }

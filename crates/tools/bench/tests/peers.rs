@@ -32,7 +32,7 @@ impl Drop for Server {
 }
 
 fn target() -> PathBuf {
-    env::current_exe().unwrap().ancestors().nth(3).unwrap().to_owned()
+    PathBuf::from(env!("CARGO_TARGET_TMPDIR")).parent().unwrap().to_owned()
 }
 
 /// The program of a server, if it is installed.

@@ -1,10 +1,6 @@
 //! Compares the bars of recorded trades with the bars that DuckDB computes from the same files.
 
-use std::{
-    collections::BTreeMap,
-    env,
-    path::{Path, PathBuf},
-};
+use std::{collections::BTreeMap, path::Path};
 
 use serde_json::Value;
 use tickwire_market::bars::Interval;
@@ -36,8 +32,7 @@ async fn bars_of_duckdb(folder: &Path) -> Vec<String> {
 
 /// The output of a script that gets a folder as its argument.
 async fn run_python(script: &str, folder: &Path) -> String {
-    let tools = || env::current_exe().unwrap().ancestors().nth(3).unwrap().join("tools");
-    let python = env::var_os("TICKWIRE_TOOLS").map_or_else(tools, PathBuf::from).join("duckdb/bin/python");
+    let python = tickwire_tests::target::tools().join("duckdb/bin/python");
     assert!(python.exists(), "{} is missing: `make test-tools` installs it", python.display());
     let output = command(python).args(["-c", script]).arg(folder).output().await.unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));

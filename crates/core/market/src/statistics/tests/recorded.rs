@@ -13,8 +13,8 @@ use crate::{
 
 /// The lines that `activity.py` prints.
 fn figures_of_duckdb(file: &std::path::Path) -> String {
-    let tools = || env::current_exe().unwrap().ancestors().nth(3).unwrap().join("tools");
-    let python = env::var_os("TICKWIRE_TOOLS").map_or_else(tools, PathBuf::from).join("duckdb/bin/python");
+    let tools = env::var_os("TICKWIRE_TOOLS").expect("`make test-all` runs this test, and names its tools");
+    let python = PathBuf::from(tools).join("duckdb/bin/python");
     assert!(python.exists(), "{} is missing: `make test-tools` installs it", python.display());
     let output = Command::new(python).args(["-c", include_str!("activity.py")]).arg(file).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
