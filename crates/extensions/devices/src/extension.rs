@@ -29,7 +29,7 @@ use super::{
 };
 
 const MQTT_PORTS: [PortKind; 2] = [PortKind::plain("mqtt"), PortKind::with_tls("mqtts", Alpn::None)];
-const COAP_PORTS: [PortKind; 2] = [PortKind::plain("coap"), PortKind::with_tls("coaps", Alpn::Coap)];
+const COAP_PORTS: [PortKind; 2] = [PortKind::plain("coap"), PortKind::with_tls("coaps", Alpn::Named("coap"))];
 
 /// The ports of devices before they are served. Each pair has the plain port first, and then the encrypted one.
 #[derive(Debug)]

@@ -44,6 +44,7 @@ pub mod effects;
 pub mod extension;
 mod grpc;
 mod http;
+pub mod login;
 pub mod messages;
 pub mod metrics;
 mod mqtt;

@@ -1,5 +1,7 @@
 //! Reads the settings in `[mqtt]` and `[coap]`. `default.toml` documents them for users.
 
+mod key_lengths;
+
 use std::time::Duration;
 
 use tickwire_coap::{Settings, dtls::DtlsLimits};
@@ -62,6 +64,9 @@ impl ExtensionSettings for DeviceSettings {
     fn read(root: &Section<'_>, core: &Config, running: Option<&Config>) -> Self {
         let mqtt = root.fixed_section("mqtt", mqtt);
         let coap = root.fixed_section("coap", |s| coap(s, &core.listen, &mqtt));
+        if core.listen.coaps.is_some() {
+            key_lengths::check(root, core);
+        }
 
         running.map_or(Self { mqtt, coap }, |running| running.extension::<Self>().clone())
     }

@@ -1,15 +1,15 @@
 //! The settings that a reload can change, with everything derived from them.
 
-mod core_rules;
 mod entitlements;
 mod gates;
+mod policy;
 mod routes;
 
 use std::{net::IpAddr, num::NonZeroU32, sync::Arc, time::Duration};
 
 use arc_swap::ArcSwap;
 use http::HeaderMap;
-use tickwire_auth::{Auth, AuthError, AuthOptions, Identity, LicenceClaims, Principal, TokenError, is_credential};
+use tickwire_auth::{Auth, AuthError, AuthOptions, Identity, Principal, TokenError};
 use tickwire_config::{
     Access, AnonymousPermissions, AuthConfig, ChannelKind, ChannelRule, Config, DevKey, DocConfig, StateConfig,
 };
@@ -17,18 +17,17 @@ use tickwire_market::{Delays, Instruments, Symbol};
 use tickwire_pubsub::Pattern;
 use tokio::sync::watch;
 
+use self::entitlements::Groups;
 pub use self::{
-    core_rules::{CoreChannel, CoreKind, CoreRules, limit_sessions},
-    routes::{Precedence, Route, TopicTypePattern},
+    policy::{Policy, Routing, UpstreamRules},
+    routes::{Precedence, Route, Routes, TopicTypePattern},
 };
-use self::{entitlements::Groups, routes::Routes};
 use crate::{
     authorizer::{Authorizer, GuardRefusal, GuardedClient},
     gate::Denied,
     mount::{Mount, Transport},
     permissions::Gate,
     revocations::{Revocation, RevocationWatch, Revocations},
-    topic_names::DEVICE_PREFIX,
 };
 
 /// The settings of the room with the events of the cluster. Its history is kept for a week after all nodes have
@@ -88,7 +87,7 @@ pub struct ActiveSettings {
     /// The permissions of clients without a token.
     pub anonymous: AnonymousPermissions,
     /// At an edge node, the rules of the core cluster. They allow nothing until it has sent them.
-    pub core_rules: Option<Arc<CoreRules>>,
+    pub upstream_rules: Option<Arc<dyn UpstreamRules>>,
     /// `auth.logic`
     pub permissions_script: Option<Arc<str>>,
     pub mounts: Vec<Arc<Mount>>,
@@ -106,7 +105,7 @@ pub struct ActiveSettings {
     /// The groups of instruments to which tokens can be entitled. `None` if entitlements are turned off.
     groups: Option<Groups>,
     /// `books.join`, which the core cluster can restrict further at an edge node.
-    books_join: Access,
+    pub books_join: Access,
     routes: Routes,
     /// The rule of the room with the events of the cluster.
     events: Arc<RoomRule>,
@@ -149,42 +148,35 @@ pub struct RoomRule {
 }
 
 impl ActiveSettings {
-    pub fn new(config: Config, core_rules: Option<Arc<CoreRules>>, auth: Arc<Auth>, fixed: FixedParts) -> Self {
+    pub fn new(
+        config: Config,
+        upstream_rules: Option<Arc<dyn UpstreamRules>>,
+        auth: Arc<Auth>,
+        fixed: FixedParts,
+    ) -> Self {
         let mounts = Mount::all(&config);
         let configured = &config.custom_channels;
         let rule = |pattern| {
             let rule = configured.iter().find(|rule| rule.pattern == pattern);
             rule.cloned().unwrap_or_else(|| ChannelRule::of_custom_channel(pattern))
         };
-        let mut custom_channels: Vec<_> = fixed.custom_patterns.iter().cloned().map(rule).collect();
-        let (channels, routes) = match core_rules.as_deref() {
-            None => {
-                let guards = &config.channel_guards;
-                let setting = |rule| ChannelSetting::new(rule, guards.get(&rule.pattern.to_string()).cloned());
-                (
-                    config.channels.iter().map(setting).collect(),
-                    Routes::new(&config, &fixed.topic_types, &custom_channels),
-                )
-            }
-            Some(core) => {
-                let (rules, guards): (Vec<_>, Vec<_>) = core_rules::channels(&config, core).into_iter().unzip();
-                let absent = core_rules::narrow_custom_channels(&mut custom_channels, core);
-                let routes = Routes::at_edge(&rules, &fixed.topic_types, &custom_channels, absent);
-                (rules.iter().zip(guards).map(|(rule, guard)| ChannelSetting::new(rule, guard)).collect(), routes)
-            }
+        let custom = fixed.custom_patterns.iter().cloned().map(rule).collect();
+        let Routing { channels, custom_channels, routes } = match &upstream_rules {
+            None => Routing::of(&config, &fixed.topic_types, custom),
+            Some(upstream) => upstream.routing(&config, &fixed.topic_types, custom),
         };
-        let delays = core_rules.as_deref().map_or(&config.delays, |core| &core.delays);
-        let delays = delays.for_instruments(&config.instruments);
-        let claims = licence_claims(&config, core_rules.as_deref());
+
+        let policy = Policy::in_force(&config, upstream_rules.as_deref());
+        let delays = policy.delays.for_instruments(&config.instruments);
         Self {
-            groups: claims.grants_topics().then(|| Groups::of(&config.instruments)),
-            books_join: core_rules.as_deref().map_or(config.books_join, |core| core_rules::books_join(&config, core)),
+            groups: policy.licence_claims.grants_topics().then(|| Groups::of(&config.instruments)),
+            books_join: policy.books_join,
             instruments: config.instruments.with_copies(&delays),
             has_delays: !delays.is_empty() || config.instruments.iter().any(|(_, it)| !it.feed_delay.is_zero()),
             delays,
-            anonymous: anonymous(&config, core_rules.as_deref()),
-            permissions_script: permissions_script(&config, core_rules.as_deref()),
-            core_rules,
+            anonymous: policy.anonymous,
+            permissions_script: policy.permissions_script,
+            upstream_rules,
             fixed,
             config,
             auth,
@@ -208,7 +200,12 @@ impl ActiveSettings {
 
     /// Whether this is an edge node.
     pub fn is_edge(&self) -> bool {
-        self.core_rules.is_some()
+        self.upstream_rules.is_some()
+    }
+
+    /// Whether this is an edge node whose key may not read a topic.
+    pub fn is_closed_to_edge_node(&self, topic: &str) -> bool {
+        self.upstream_rules.as_ref().is_some_and(|upstream| !upstream.may_read(topic))
     }
 
     /// The channel rule or the part of the server that serves a topic.
@@ -243,39 +240,6 @@ impl ActiveSettings {
             | Route::CoreRoom(_)
             | Route::NotAtEdge => None,
         }
-    }
-
-    /// The `[[channel]]` rule of a topic for MQTT clients.
-    ///
-    /// Devices use names such as `stats/cpu` for their messages. So a catch-all of the kind `topic`
-    /// covers these names here. Their messages must stay among MQTT clients.
-    pub fn mqtt_channel_of(&self, topic: &str) -> Option<&ChannelSetting> {
-        match self.routes.find(topic)? {
-            Route::Channel(index) => Some(&self.channels[index]),
-            Route::TopicType(_) | Route::Watchlist | Route::Occupancy => {
-                let catch_all = self.channels.iter().find(|setting| setting.rule.pattern.matches(topic));
-                catch_all.filter(|setting| matches!(setting.rule.kind, ChannelKind::Topic { .. }))
-            }
-            Route::Custom(_) | Route::Operators | Route::Internal | Route::CoreRoom(_) | Route::NotAtEdge => None,
-        }
-    }
-
-    /// The route and the plain name of a topic that a device names as `$PREFIX:REST`. `None` if a channel rule gives
-    /// that name another meaning.
-    pub fn device_route<'n>(&self, name: &'n str) -> Option<(Route, &'n str)> {
-        let plain = name.strip_prefix(DEVICE_PREFIX)?;
-        let channel = self.channel_of(name);
-        let is_spelled_out = channel.is_some_and(|channel| channel.rule.pattern != Pattern::all());
-        let route = match self.fixed.topic_types.iter().find(|names| names.pattern.matches(plain)) {
-            Some(names) if is_spelled_out && names.precedence != Precedence::Reserved => return None,
-            Some(names) => Route::TopicType(names.topic_type),
-            None if is_spelled_out || channel.is_some_and(|channel| channel.room.is_some()) => return None,
-            None if self.channel_of(plain).is_some_and(|it| matches!(it.rule.kind, ChannelKind::Topic { .. })) => {
-                return None;
-            }
-            None => self.route_of(plain)?,
-        };
-        Some((route, plain))
     }
 
     /// Whether `limits.max_connection_age` applies to the sockets of the workers. It does not with rebalancing, which
@@ -333,22 +297,6 @@ impl ActiveSettings {
             Err(error) if self.config.demo.enabled && self.is_not_a_credential(&error) => Ok(self.auth.anonymous()),
             outcome => self.apply_permissions(outcome?, Some(address)).await,
         }
-    }
-
-    /// Identifies a device by its API key or token. Without one, its certificate names it. `None` for an anonymous
-    /// client without any permission.
-    pub async fn identify_device(
-        &self,
-        token: Option<&str>,
-        certificate: Option<String>,
-        address: IpAddr,
-    ) -> Result<Option<Principal>, Denied> {
-        let principal = match (token.filter(|token| is_credential(token)), certificate) {
-            (Some(token), _) => Box::pin(self.identify_token(token, address)).await?,
-            (None, Some(name)) => self.fixed.revocations.identified(Principal::of_certificate(name.into())),
-            (None, None) => self.auth.anonymous(),
-        };
-        Ok(self.admits_device(&principal).then_some(principal))
     }
 
     /// Whether a device may be connected at all.
@@ -418,7 +366,7 @@ impl ActiveSettings {
 }
 
 impl ChannelSetting {
-    fn new(rule: &ChannelRule, guard: Option<Arc<str>>) -> Self {
+    pub fn new(rule: &ChannelRule, guard: Option<Arc<str>>) -> Self {
         let room = match &rule.kind {
             ChannelKind::Ticker
             | ChannelKind::Occupancy
@@ -436,14 +384,6 @@ impl ChannelSetting {
     }
 }
 
-fn anonymous(config: &Config, core_rules: Option<&CoreRules>) -> AnonymousPermissions {
-    core_rules.map_or(config.auth.anonymous, |core| core_rules::anonymous(config, core))
-}
-
-fn permissions_script(config: &Config, core_rules: Option<&CoreRules>) -> Option<Arc<str>> {
-    core_rules.map_or(&config.permissions_script, |core| &core.permissions_script).clone()
-}
-
 /// Whether a limit or a record applies to every user.
 pub fn counts_users(config: &Config) -> bool {
     let limits = &config.limits;
@@ -453,31 +393,23 @@ pub fn counts_users(config: &Config) -> bool {
         || limits.joins_per_second_per_user.is_some()
 }
 
-/// An edge node takes the roles and the entitlements claim from the core cluster. It counts several connections as one
-/// session only if the core cluster does so too.
-fn licence_claims(config: &Config, core_rules: Option<&CoreRules>) -> LicenceClaims {
-    let own = LicenceClaims { reads_logins: config.sessions.counts_logins, ..config.licence_claims.clone() };
-    let Some(core) = core_rules else { return own };
-    let reads_logins = own.reads_logins && !core.limits_connections;
-    LicenceClaims { entitlements: core.entitlements_claim.clone(), roles: core.roles.clone(), reads_logins, ..own }
-}
-
 /// Verifies the credentials that the node accepts. If no API key is configured, the development key is one of them.
 pub fn new_auth(
     config: &Config,
-    core_rules: Option<&CoreRules>,
+    upstream_rules: Option<&dyn UpstreamRules>,
     development_key: Option<&DevKey>,
     before: Option<&Auth>,
 ) -> Auth {
-    let mut accepted = AuthConfig { anonymous: anonymous(config, core_rules), ..config.auth.clone() };
+    let policy = Policy::in_force(config, upstream_rules);
+    let mut accepted = AuthConfig { anonymous: policy.anonymous, ..config.auth.clone() };
     if let Some(key) = development_key.filter(|_| DevKey::is_wanted(config)) {
         key.allow(&mut accepted);
     }
 
     let options = AuthOptions {
-        licence_claims: licence_claims(config, core_rules),
+        licence_claims: policy.licence_claims,
         counts_users: counts_users(config),
-        has_limits: permissions_script(config, core_rules).is_some(),
+        has_limits: policy.permissions_script.is_some(),
         reader_keys: config.reader_keys.clone(),
         edge_keys: config.edge_keys.iter().map(|(name, key)| (name.clone(), Arc::clone(&key.allow))).collect(),
         rsa_algorithms: config.rsa_algorithms.clone(),

@@ -21,9 +21,6 @@ pub const CUSTOM_STATE_PREFIX: &str = "app-state:";
 /// the messages of rooms.
 pub const SCRIPTS_STATE: &str = "\u{1}\u{1}logic";
 
-/// The state that says how far the core cluster has published the queued messages of each edge node.
-pub const EDGE_QUEUES_STATE: &str = "\u{1}\u{1}sites";
-
 /// The events of devices, for API keys with the scope `devices`.
 pub const DEVICE_EVENTS: &str = "events:devices";
 

@@ -2,13 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use tickwire_auth::ApiKeyConfig;
-
-/// The longest keys and names that these libraries take in their usual builds.
-const TINYDTLS_KEY_BYTES_MAX: usize = 16;
-const TINYDTLS_NAME_BYTES_MAX: usize = 32;
-const MBEDTLS_KEY_BYTES_MAX: usize = 32;
-
 /// The setting `psk_encoding` of all API keys.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PskEncodings {
@@ -22,21 +15,9 @@ impl PskEncodings {
         if self.hex.contains(name) { decode_hex(secret) } else { Some(secret.to_vec()) }
     }
 
-    /// One warning for all keys that common DTLS libraries cannot use.
-    pub(super) fn length_warning<'a>(&self, keys: impl Iterator<Item = &'a ApiKeyConfig>) -> Option<String> {
-        let length = |key: &ApiKeyConfig| self.decode(&key.name, key.secret.expose()).map_or(0, |bytes| bytes.len());
-        let too_long: Vec<_> = keys
-            .filter(|key| length(key) > TINYDTLS_KEY_BYTES_MAX || key.name.len() > TINYDTLS_NAME_BYTES_MAX)
-            .collect();
-        let longest = too_long.iter().max_by_key(|key| length(key))?;
-        Some(format!(
-            "auth.key: some DTLS clients cannot use {} of the keys of devices, such as {:?} with {} bytes. mbedTLS takes keys up to \
-             {MBEDTLS_KEY_BYTES_MAX} bytes; tinydtls takes keys up to {TINYDTLS_KEY_BYTES_MAX} and names up to \
-             {TINYDTLS_NAME_BYTES_MAX}. For such clients, set psk_encoding = \"hex\" and create the secret with: openssl rand -hex 16",
-            too_long.len(),
-            longest.name,
-            length(longest),
-        ))
+    /// Whether the secret of a key is binary, which only DTLS needs.
+    pub fn is_hex(&self, name: &str) -> bool {
+        self.hex.contains(name)
     }
 }
 

@@ -74,7 +74,6 @@ pub(super) fn config(
     let was_closed = host.running.is_some_and(|running| !running.auth.anonymous.read);
     let (auth, details) = root.section("auth", |s| auth::auth(s, is_restricted, was_closed));
     warnings.extend(security_warnings(&auth, &listen, is_edge));
-    warnings.extend(listen.coaps.and_then(|_| auth::dtls_warning(&auth, &details)));
 
     let (limits, memory) = root.section("limits", limits::limits);
     let examples = ExamplesConfig { enabled: root.section("examples", is_enabled) };

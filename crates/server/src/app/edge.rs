@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use tickwire_access::settings::{ActiveSettings, CoreRules, new_auth};
+use tickwire_access::settings::{ActiveSettings, UpstreamRules, new_auth};
 use tickwire_edge::EdgeScripts;
 use tickwire_scripts::Scripts;
 use tickwire_state::{Records, Update};
@@ -24,11 +24,11 @@ impl Server {
         }
     }
 
-    async fn apply_core_rules(self: Arc<Self>, rules: Arc<CoreRules>) {
+    async fn apply_core_rules(self: Arc<Self>, rules: Arc<dyn UpstreamRules>) {
         let _changing = self.settings.changing.lock().await;
         let old = self.settings.load();
 
-        let auth = Arc::new(new_auth(&old.config, Some(&rules), self.development_key.as_ref(), Some(&old.auth)));
+        let auth = Arc::new(new_auth(&old.config, Some(&*rules), self.development_key.as_ref(), Some(&old.auth)));
         let snapshot = Arc::new(ActiveSettings::new(old.config.clone(), Some(rules), auth, old.fixed.clone()));
         let router = self.router(&snapshot);
         self.put_in_force(snapshot, router);

@@ -277,7 +277,7 @@ impl Reloader {
         if config.instruments != old.config.instruments {
             applied.push("market.instruments: changed file".to_owned());
         }
-        let core_rules = old.core_rules.clone();
+        let upstream_rules = old.upstream_rules.clone();
         let is_same = config.auth == old.config.auth
             && config.permissions_script == old.permissions_script
             && config.sessions.counts_logins == old.config.sessions.counts_logins
@@ -285,17 +285,17 @@ impl Reloader {
             && config.reader_keys == old.config.reader_keys
             && settings::counts_users(&config) == settings::counts_users(&old.config)
             && config.rsa_algorithms == old.config.rsa_algorithms;
-        let auth = match is_same && config.edge_keys == old.config.edge_keys && core_rules.is_none() {
+        let auth = match is_same && config.edge_keys == old.config.edge_keys && upstream_rules.is_none() {
             true => Arc::clone(&old.auth),
             false => Arc::new(settings::new_auth(
                 &config,
-                core_rules.as_deref(),
+                upstream_rules.as_deref(),
                 self.node.development_key.as_ref(),
                 Some(&old.auth),
             )),
         };
         let level_changed = config.log.level != old.config.log.level;
-        let snapshot = Arc::new(ActiveSettings::new(config, core_rules, auth, old.fixed.clone()));
+        let snapshot = Arc::new(ActiveSettings::new(config, upstream_rules, auth, old.fixed.clone()));
         let router = self.node.router(&snapshot);
         Prepared { snapshot, router, level_changed, changes: Changes { applied, waiting } }
     }

@@ -154,7 +154,9 @@ impl Session {
         let peer = connection.peer;
         let refused = |error: Denied| Error::reported(error.code(), format!("{peer}: {error}"));
         let settings = gateway.core.settings.load();
-        let principal = settings.identify_device(Some(&token), certificate, peer.ip()).await.map_err(refused)?;
+        let principal = tickwire_devices::login::identify_device(&settings, Some(&token), certificate, peer.ip())
+            .await
+            .map_err(refused)?;
         let missing = || Error::reported("unauthorized", format!("{peer}: the login has no token"));
         let principal = Arc::new(principal.ok_or_else(missing)?);
 

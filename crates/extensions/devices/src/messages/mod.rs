@@ -11,6 +11,7 @@ mod host;
 mod payload;
 mod permissions;
 mod rooms;
+mod routes;
 mod rows;
 mod topic_type;
 mod users;
@@ -29,6 +30,7 @@ pub use self::{
     host::{fingerprint_of_symbols, session_id},
     payload::with_n,
     permissions::{GUARD_MISSING, ShownTopic, TopicRules, name_of, route_of, topic_of},
+    routes::mqtt_channel_of,
     topic_type::MessagesTopicType,
     users::{is_to_user, with_sender},
 };

@@ -14,6 +14,8 @@ use tickwire_market::{Symbol, TICKER_PREFIX};
 use tickwire_mqtt::Reason;
 use tickwire_topics::reading::{Catalog, ReadError, ReadPermit};
 
+use super::routes::{device_route, mqtt_channel_of};
+
 /// The refusal while the node has not loaded a room's guard. Of the codes that SUBACK and PUBACK allow, only this one
 /// asks the client to try again.
 pub const GUARD_MISSING: Reason = Reason::QuotaExceeded;
@@ -84,7 +86,7 @@ impl<'a> TopicRules<'a> {
         let (first, rest) = topic.split_at(topic.find('/').unwrap_or(topic.len()));
         let name = first.replace(':', "%3A") + &rest.replacen('/', ":", 1);
         let is_ordinary = TopicOwner::of(topic).is_none()
-            && std::ptr::eq(self.0.mqtt_channel_of(topic)?, self.0.mqtt_channel_of(&name)?)
+            && std::ptr::eq(mqtt_channel_of(self.0, topic)?, mqtt_channel_of(self.0, &name)?)
             && matches!(self.find(&name), Ok((TopicKind::Messages, _)));
         is_ordinary.then_some(Cow::Owned(name))
     }
@@ -99,7 +101,7 @@ impl<'a> TopicRules<'a> {
         principal: &Principal,
         name: &str,
     ) -> Result<Option<ReadPermit>, Reason> {
-        let (route, name) = match self.0.device_route(name) {
+        let (route, name) = match device_route(self.0, name) {
             Some(found) => found,
             None if let Some(route @ settings::Route::CoreRoom(_)) = self.0.route_of(name) => (route, name),
             None if matches!(self.find(name)?.0, TopicKind::Messages) => {
@@ -174,7 +176,7 @@ impl<'a> TopicRules<'a> {
 
     /// Whether a filter has a wildcard below a prefix with `$`, such as `$trades/#`. Such a filter selects nothing.
     pub fn is_topic_type_wildcard(self, filter: &Filter) -> bool {
-        filter.has_wildcard() && name_of(filter.levels()).is_some_and(|name| self.0.device_route(&name).is_some())
+        filter.has_wildcard() && name_of(filter.levels()).is_some_and(|name| device_route(self.0, &name).is_some())
     }
 
     /// Refuses a topic whose guard has the hook `join`. A device's subscription cannot wait for that hook, and a device
@@ -183,7 +185,7 @@ impl<'a> TopicRules<'a> {
     /// # Errors
     /// If the guard has that hook, or [`GUARD_MISSING`] if the guard is not loaded.
     pub(crate) fn check_guard(self, principal: &Principal, name: &str) -> Result<(), Reason> {
-        let Some(guard) = self.0.mqtt_channel_of(name).and_then(|setting| setting.guard.as_ref()) else {
+        let Some(guard) = mqtt_channel_of(self.0, name).and_then(|setting| setting.guard.as_ref()) else {
             return Ok(());
         };
         let admits = self.0.fixed.authorizer.admits_without_join(guard, principal).ok_or(GUARD_MISSING)?;
@@ -195,7 +197,7 @@ impl<'a> TopicRules<'a> {
         if !is_name(name) {
             return Err(Reason::InvalidTopic);
         }
-        let setting = self.0.mqtt_channel_of(name).ok_or(Reason::NotAuthorized)?;
+        let setting = mqtt_channel_of(self.0, name).ok_or(Reason::NotAuthorized)?;
         let place = match (&setting.room, &setting.rule.kind) {
             (Some(rule), _) => TopicKind::Room(Arc::clone(rule)),
             (None, ChannelKind::Topic { .. }) => TopicKind::Messages,

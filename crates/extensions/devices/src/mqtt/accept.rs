@@ -345,7 +345,9 @@ impl Gateway {
     ) -> Result<Principal, Refused> {
         let settings = self.devices.core.settings.load();
         let password = password.map(std::str::from_utf8).transpose().map_err(|_| Reason::BadCredentials)?;
-        settings.identify_device(password, certificate, address).await?.ok_or_else(|| Reason::NotAuthorized.into())
+        crate::login::identify_device(&settings, password, certificate, address)
+            .await?
+            .ok_or_else(|| Reason::NotAuthorized.into())
     }
 
     /// Gives a connection to a worker.

@@ -1,30 +1,34 @@
 //! Applies the rules that the core cluster sends.
 
-use std::{sync::Arc, time::Duration};
+use std::{any::Any, sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
-use tickwire_access::settings::CoreRules;
+use tickwire_access::settings::UpstreamRules;
 use tickwire_edge_rules::Rules;
 use tickwire_node::Node;
 
 use super::EdgeNode;
-use crate::core_rules;
+use crate::core_rules::{self, CoreRules};
 
 /// How long the first clients of a new edge node wait for the rules. Without rules, they are refused.
 const RULES_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl EdgeNode {
     /// The last rules that the core cluster has sent. Before the first ones, these allow nothing.
-    pub fn core_rules(&self) -> Arc<CoreRules> {
+    pub fn upstream_rules(&self) -> Arc<dyn UpstreamRules> {
+        Arc::new(self.core_rules())
+    }
+
+    fn core_rules(&self) -> CoreRules {
         let rules: Arc<Rules> = self.rules.borrow().clone().unwrap_or_default();
-        Arc::new(core_rules::decode(&rules))
+        core_rules::decode(&rules)
     }
 
     /// Starts a task that calls `apply` whenever the rules differ from those in force. The result resolves when the
     /// node has its first rules, or has waited long enough for them.
     pub fn follow_rules<Apply>(self: &Arc<Self>, node: &Arc<Node>, apply: Apply) -> BoxFuture<'static, ()>
     where
-        Apply: Fn(Arc<CoreRules>) -> BoxFuture<'static, ()> + Clone + Send + Sync + 'static,
+        Apply: Fn(Arc<dyn UpstreamRules>) -> BoxFuture<'static, ()> + Clone + Send + Sync + 'static,
     {
         let mut applied = node.settings.reloads();
         let has_rules = self.rules.borrow().is_some();
@@ -49,12 +53,17 @@ impl EdgeNode {
         })
     }
 
-    async fn apply_rules(&self, node: &Node, apply: &(impl Fn(Arc<CoreRules>) -> BoxFuture<'static, ()> + Sync)) {
+    async fn apply_rules(
+        &self,
+        node: &Node,
+        apply: &(impl Fn(Arc<dyn UpstreamRules>) -> BoxFuture<'static, ()> + Sync),
+    ) {
         let mut changes = self.rules.subscribe();
         loop {
             let rules = self.core_rules();
-            if node.settings.load().core_rules.as_ref() != Some(&rules) {
-                apply(rules).await;
+            let in_force = node.settings.load().upstream_rules.clone();
+            if in_force.as_deref().and_then(|rules| (rules as &dyn Any).downcast_ref()) != Some(&rules) {
+                apply(Arc::new(rules)).await;
                 tracing::info!("the rules of the core cluster apply");
             }
 

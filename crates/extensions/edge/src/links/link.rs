@@ -32,7 +32,7 @@ use tokio_util::sync::CancellationToken;
 use super::{EdgeLinks, interest::Interest, may_read_ticker, messages::BATCH_MAX, updates::Updates};
 use crate::{
     calls::{CALLS_MAX, Calls, unanswered},
-    core_rules,
+    core_rules::{self, CoreRules},
     relay::Relay,
 };
 
@@ -528,7 +528,7 @@ impl EdgeLinks {
             link.send(FromCore::Limits(SendLimits { devices: key.devices.to_vec(), message_bytes })).await;
         }
         let rules = is_reloaded
-            .then(|| core_rules::encode(&settings.rules_for(key)))
+            .then(|| core_rules::encode(&CoreRules::for_key(&settings, key)))
             .filter(|rules| sent.rules.as_ref() != Some(rules));
         let is_reset = rules.is_some();
         if let Some(rules) = rules {

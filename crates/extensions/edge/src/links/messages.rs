@@ -9,13 +9,10 @@ use std::{
 use bytes::Bytes;
 use futures_util::future::join_all;
 use serde_json::json;
-use tickwire_access::{
-    permissions::{Action, TopicOwner},
-    topic_names::EDGE_QUEUES_STATE,
-};
+use tickwire_access::permissions::{Action, TopicOwner};
 use tickwire_broker::{Message, Published, Qos, Refusal, has_too_many_levels, is_valid_topic};
 use tickwire_config::{ChannelKind, KeyAccess, KeyConfig, StateConfig};
-use tickwire_devices::messages::name_of;
+use tickwire_devices::messages::{mqtt_channel_of, name_of};
 use tickwire_edge_rules::{Batch, Confirmation, FromCore, QueuedMessage, Receipt, Step};
 use tickwire_market::Moment;
 use tickwire_mqtt::with_user_properties;
@@ -51,6 +48,9 @@ const REPEAT_PAUSES: [Duration; 3] = [Duration::from_millis(100), Duration::from
 
 /// A receipt is forgotten when its queue has sent nothing for this long.
 const RECEIPT_KEEP: Duration = Duration::from_hours(90 * 24);
+
+/// The state that says how far the core cluster has published the queued messages of each edge node.
+const EDGE_QUEUES_STATE: &str = "\u{1}\u{1}sites";
 
 static RECEIPTS: LazyLock<StateConfig> = LazyLock::new(|| StateConfig {
     tick: Duration::ZERO,
@@ -362,7 +362,7 @@ impl EdgeLinks {
             return Err("forbidden");
         }
         let entry =
-            settings.mqtt_channel_of(&name).filter(|entry| matches!(entry.rule.kind, ChannelKind::Topic { .. }));
+            mqtt_channel_of(&settings, &name).filter(|entry| matches!(entry.rule.kind, ChannelKind::Topic { .. }));
         let gate = settings.channel_gate(entry.ok_or("unmatched_topic")?, &name);
         gate.authorize(settings.edge_node(&link.location), Action::Send, &name).map_err(|error| error.code())?;
         if topic.len() + queued.payload.len() + queued.properties.len() > self.devices.limits.packet_bytes {

@@ -39,7 +39,9 @@ impl ActiveSettings {
             }
             // The APIs serve quotes even if no rule offers their topics.
             None if name.starts_with(TICKER_PREFIX) && !self.is_closed_to_edge_node(name) => {
-                Gate::read_only(Content::Local, self.narrowed_by_core(self.default_join(), name))
+                let own = self.default_join();
+                let join = self.upstream_rules.as_ref().map_or(own, |upstream| upstream.narrow(own, name));
+                Gate::read_only(Content::Local, join)
             }
             Some(Route::TopicType(_) | Route::Watchlist | Route::Occupancy | Route::Internal | Route::NotAtEdge)
             | None => Gate::CLOSED,

@@ -2,7 +2,7 @@
 //! cannot disagree.
 
 use tickwire_channels::Pattern;
-use tickwire_config::{ChannelKind, ChannelRule, Config, topic_words::is_catch_all_for};
+use tickwire_config::{ChannelRule, Config, topic_words::is_catch_all_for};
 use tickwire_presence::OCCUPANCY_PREFIX;
 
 use crate::topic_names::{CLUSTER_EVENTS, CUSTOM_STATE_PREFIX, DEVICE_EVENTS, INTERNAL_PREFIX, WATCHLIST_PREFIX};
@@ -50,7 +50,7 @@ pub enum Precedence {
 
 /// The routes of all topics. The first one that matches a topic applies.
 #[derive(Debug)]
-pub(super) struct Routes(Vec<(Pattern, Route)>);
+pub struct Routes(Vec<(Pattern, Route)>);
 
 impl Routes {
     pub(super) fn new(config: &Config, topic_types: &[TopicTypePattern], custom: &[ChannelRule]) -> Self {
@@ -58,38 +58,8 @@ impl Routes {
         Self::of(&config.channels, topic_types, custom, absent.map(|rule| rule.pattern.clone()).collect())
     }
 
-    /// The routes of an edge node.
-    pub(super) fn at_edge(
-        channels: &[ChannelRule],
-        topic_types: &[TopicTypePattern],
-        custom: &[ChannelRule],
-        absent: Vec<Pattern>,
-    ) -> Self {
-        let mut routes = Vec::new();
-        // The rule of a readable room is cut out of the rule that follows it. If that one is a catch-all, built-in
-        // names must match before both, so the room waits here.
-        let mut rooms = Vec::new();
-        for (pattern, route) in Self::of(channels, topic_types, custom, absent).0 {
-            let Route::Channel(index) = route else {
-                routes.push((pattern, route));
-                continue;
-            };
-            match channels[index].kind {
-                ChannelKind::Ticker | ChannelKind::State(_) | ChannelKind::Topic { .. } => {
-                    routes.push((pattern, route))
-                }
-                ChannelKind::Room { .. } => rooms.push((pattern, Route::CoreRoom(index))),
-                ChannelKind::Doc(_) | ChannelKind::Occupancy => {
-                    routes.append(&mut rooms);
-                    routes.push((pattern, Route::NotAtEdge));
-                }
-            }
-        }
-        Self(routes)
-    }
-
     /// `absent` has the custom channels that are configured, but that this program does not implement.
-    fn of(
+    pub fn of(
         channels: &[ChannelRule],
         topic_types: &[TopicTypePattern],
         custom: &[ChannelRule],
@@ -123,12 +93,18 @@ impl Routes {
         Self(routes)
     }
 
-    pub(super) fn find(&self, topic: &str) -> Option<Route> {
+    pub fn find(&self, topic: &str) -> Option<Route> {
         self.0.iter().find(|(pattern, _)| pattern.matches(topic)).map(|(_, route)| *route)
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = (Pattern, Route)> {
+    pub fn iter(&self) -> impl Iterator<Item = (Pattern, Route)> {
         self.0.iter().cloned()
+    }
+}
+
+impl FromIterator<(Pattern, Route)> for Routes {
+    fn from_iter<I: IntoIterator<Item = (Pattern, Route)>>(routes: I) -> Self {
+        Self(Vec::from_iter(routes))
     }
 }
 
@@ -191,16 +167,6 @@ mod tests {
     #[test]
     fn no_rule_takes_the_topics_of_trades() {
         assert_eq!(routes("{pattern = 'trades*', kind = 'room'}").find("trades:A"), Some(TRADES));
-    }
-
-    #[test]
-    fn room_of_a_catch_all_takes_no_built_in_name_at_an_edge_node() {
-        let rules =
-            "topics.built_in = []\nchannel = [{pattern = 'bars*', kind = 'room'}, {pattern = '*', kind = 'doc'}]";
-        let routes =
-            Routes::at_edge(&Config::parse("t.toml", rules, &[]).unwrap().channels, &topic_types(), &[], Vec::new());
-        let found = ["bars:A:1m", "barstool", "other"].map(|topic| routes.find(topic).unwrap());
-        assert_eq!(found, [DERIVED, Route::CoreRoom(0), Route::NotAtEdge]);
     }
 
     #[test]

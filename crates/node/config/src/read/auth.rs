@@ -109,13 +109,6 @@ pub(super) fn has_reader_keys(s: &Section<'_>) -> bool {
     s.peek_list("key").iter().any(|key| key.get("allow").is_some() && key.get("scopes").is_none())
 }
 
-/// A warning if DTLS clients may be unable to use the keys of devices. Those are the keys without scopes, and the binary ones.
-pub(super) fn dtls_warning(auth: &AuthConfig, details: &AuthDetails) -> Option<String> {
-    let has_scope = |key: &ApiKeyConfig| !key.scopes.is_empty() || details.edge_keys.contains_key(&key.name);
-    let encodings = &details.psk_encodings;
-    encodings.length_warning(auth.keys.iter().filter(|key| !has_scope(key) || encodings.hex.contains(&key.name)))
-}
-
 /// Adds the key's lists to `edge_keys` or `reader_keys`, and its encoding to `psk_encodings`.
 fn api_key(
     s: &Section<'_>,

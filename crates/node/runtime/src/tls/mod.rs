@@ -32,8 +32,8 @@ pub enum Alpn {
     Http,
     /// HTTP/2 for gRPC.
     Grpc,
-    /// CoAP. A client may also offer nothing (RFC 8323, section 8.2).
-    Coap,
+    /// The protocol of an extension, by its name in ALPN. A client may also offer nothing.
+    Named(&'static str),
     /// None, because the port has only one protocol.
     None,
 }
@@ -51,7 +51,6 @@ pub struct Tls {
 struct Served {
     http: Arc<ServerConfig>,
     grpc: Arc<ServerConfig>,
-    coap: Arc<ServerConfig>,
     other: Arc<ServerConfig>,
     validity: Validity,
     digest: Vec<u8>,
@@ -83,7 +82,11 @@ impl Tls {
         match alpn {
             Alpn::Http => Arc::clone(&served.http),
             Alpn::Grpc => Arc::clone(&served.grpc),
-            Alpn::Coap => Arc::clone(&served.coap),
+            Alpn::Named(name) => {
+                let mut config = ServerConfig::clone(&served.other);
+                config.alpn_protocols = vec![name.into()];
+                Arc::new(config)
+            }
             Alpn::None => Arc::clone(&served.other),
         }
     }
@@ -152,19 +155,10 @@ impl Served {
         let http = config(certified.clone(), None);
         let mut grpc = http.clone();
         let other = config(certified, ca.map(|ca| ca.verifier));
-        let mut coap = other.clone();
-        coap.alpn_protocols = vec![b"coap".to_vec()];
         let mut http = http;
         http.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
         grpc.alpn_protocols = vec![b"h2".to_vec()];
-        Ok(Self {
-            http: Arc::new(http),
-            grpc: Arc::new(grpc),
-            coap: Arc::new(coap),
-            other: Arc::new(other),
-            validity,
-            digest,
-        })
+        Ok(Self { http: Arc::new(http), grpc: Arc::new(grpc), other: Arc::new(other), validity, digest })
     }
 
     fn update_metrics(&self) {

@@ -236,8 +236,8 @@ fn rooms(pubsub: &PubSub, peers: &PeerClient, config: &Config) -> Arc<Rooms> {
 
 fn first_settings(plan: &Plan<'_>, hooks: &Hooks, catalog: &Catalog) -> SettingsHandle {
     let Plan { config, program, .. } = plan;
-    let core_rules = hooks.edge_node.as_ref().map(|edge_node| edge_node.core_rules());
-    let auth = settings::new_auth(config, core_rules.as_deref(), plan.development_key, None);
+    let upstream_rules = hooks.edge_node.as_ref().map(|edge_node| edge_node.upstream_rules());
+    let auth = settings::new_auth(config, upstream_rules.as_deref(), plan.development_key, None);
     let auth = Arc::new(if program.has_custom_code() { auth.keeping_claims() } else { auth });
     let fixed = FixedParts {
         custom_patterns: program.patterns(),
@@ -246,5 +246,5 @@ fn first_settings(plan: &Plan<'_>, hooks: &Hooks, catalog: &Catalog) -> Settings
         revocations: Arc::default(),
         authorizer: Arc::clone(&hooks.authorizer),
     };
-    SettingsHandle::new(ActiveSettings::new(config.clone(), core_rules, auth, fixed))
+    SettingsHandle::new(ActiveSettings::new(config.clone(), upstream_rules, auth, fixed))
 }

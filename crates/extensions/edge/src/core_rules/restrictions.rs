@@ -2,131 +2,62 @@
 
 use std::{sync::Arc, time::Duration};
 
-use tickwire_auth::Roles;
+use tickwire_access::settings::{ChannelSetting, Policy, Route, Routes, Routing, TopicTypePattern, UpstreamRules};
+use tickwire_auth::LicenceClaims;
 use tickwire_config::{
     Access, AnonymousPermissions, ChannelKind, ChannelRule, Config, DEFAULT_STATE, StateConfig, default_access,
-    edge::{EdgeKey, is_listed, rooms_in},
+    edge::{is_listed, rooms_in},
 };
-use tickwire_market::Delays;
 use tickwire_pubsub::Pattern;
 
-use super::ActiveSettings;
-
-/// The settings that the core cluster sends to an edge node.
-#[derive(Debug, PartialEq, Eq)]
-pub struct CoreRules {
-    /// The channels of custom code, and then the `[[channel]]` rules.
-    pub channels: Vec<CoreChannel>,
-    /// `books.join`. `None` until the core cluster has sent its rules.
-    pub books_join: Option<Access>,
-    pub anonymous: AnonymousPermissions,
-    /// `auth.logic`
-    pub permissions_script: Option<Arc<str>>,
-    /// `auth.jwt.entitlements_claim`
-    pub entitlements_claim: Option<String>,
-    /// `[[auth.role]]`
-    pub roles: Roles,
-    /// Whether roles limit sessions, and the core cluster counts each connection as a session instead of each login.
-    pub limits_connections: bool,
-    /// `market.delay`
-    pub delays: Delays,
-    /// The topics that the edge node may read.
-    pub allow: Vec<Pattern>,
-    /// The topics that it may send.
-    pub publish: Vec<Pattern>,
-}
-
-/// A channel rule of the core cluster.
-#[derive(Debug, PartialEq, Eq)]
-pub struct CoreChannel {
-    pub pattern: Pattern,
-    pub kind: CoreKind,
-    pub join: Access,
-    pub write: Access,
-    pub guard: Option<Arc<str>>,
-}
-
-/// The kind of a channel, with those of its settings that an edge node needs.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum CoreKind {
-    Ticker,
-    State {
-        tick: Duration,
-    },
-    Topic {
-        offline_messages: usize,
-    },
-    Room,
-    Doc,
-    Occupancy,
-    /// A channel of custom code.
-    Custom,
-    /// A kind of a later version.
-    Unknown,
-}
-
-impl CoreChannel {
-    fn new(rule: &ChannelRule, guard: Option<Arc<str>>) -> Self {
-        let kind = match &rule.kind {
-            ChannelKind::Ticker => CoreKind::Ticker,
-            ChannelKind::State(state) => CoreKind::State { tick: state.tick },
-            ChannelKind::Topic { offline_messages } => CoreKind::Topic { offline_messages: *offline_messages },
-            ChannelKind::Room { .. } => CoreKind::Room,
-            ChannelKind::Doc(_) => CoreKind::Doc,
-            ChannelKind::Occupancy => CoreKind::Occupancy,
-        };
-        Self { pattern: rule.pattern.clone(), kind, join: rule.join, write: rule.write, guard }
-    }
-}
+use super::{CoreKind, CoreRules};
 
 /// The kind of the rooms that an edge node reads from the core cluster, which applies their real settings.
 const CORE_ROOM: ChannelKind =
     ChannelKind::Room { broadcast: Vec::new(), echo: Vec::new(), history: 0, history_keep: Duration::ZERO };
 
-impl ActiveSettings {
-    /// Whether this is an edge node whose key may not read a topic.
-    pub fn is_closed_to_edge_node(&self, topic: &str) -> bool {
-        self.core_rules.as_ref().is_some_and(|core| !is_listed(&core.allow, topic))
-    }
+impl UpstreamRules for CoreRules {
+    fn policy(&self, config: &Config) -> Policy {
+        let own = Policy::of(config);
+        let visitors = anonymous_at_edge(config);
 
-    /// At an edge node, restricts the access to a topic to what the core cluster allows. This is for topics that the
-    /// edge node has no rule for.
-    pub(super) fn narrowed_by_core(&self, join: Access, topic: &str) -> Access {
-        let Some(core) = &self.core_rules else { return join };
-        let rule = core.channels.iter().find(|channel| channel.pattern.matches(topic));
-        stricter(join, rule.map_or(Access::Nobody, |rule| rule.join))
-    }
-
-    /// The rules that this node of the core cluster gives an edge node.
-    pub fn rules_for(&self, key: &EdgeKey) -> CoreRules {
-        let own = self.custom_channels.iter().chain(&self.config.custom_channels);
-        let own = own.map(|rule| CoreChannel { kind: CoreKind::Custom, ..CoreChannel::new(rule, None) });
-        let configured = self.channels.iter().map(|it| CoreChannel::new(&it.rule, it.guard.clone()));
-
-        CoreRules {
-            channels: own.chain(configured).collect(),
-            books_join: Some(self.books_join),
-            anonymous: self.anonymous,
+        Policy {
+            anonymous: AnonymousPermissions {
+                read: self.anonymous.read && visitors.read,
+                write: self.anonymous.write && visitors.write,
+            },
             permissions_script: self.permissions_script.clone(),
-            entitlements_claim: self.config.licence_claims.entitlements.clone(),
-            roles: self.config.licence_claims.roles.clone(),
-            limits_connections: limit_sessions(&self.config.licence_claims.roles)
-                && !self.config.sessions.counts_logins,
+            licence_claims: LicenceClaims {
+                entitlements: self.entitlements_claim.clone(),
+                roles: self.roles.clone(),
+                // Several connections count as one session only if they do so at the core cluster too.
+                reads_logins: own.licence_claims.reads_logins && !self.limits_connections,
+                ..own.licence_claims
+            },
             delays: self.delays.clone(),
-            allow: key.allow.to_vec(),
-            publish: key.publish.to_vec(),
+            books_join: stricter(own.books_join, self.books_join.unwrap_or(Access::Token)),
         }
     }
-}
 
-/// Who may read order books at an edge node.
-pub(super) fn books_join(config: &Config, core: &CoreRules) -> Access {
-    stricter(config.books_join, core.books_join.unwrap_or(Access::Token))
-}
+    fn routing(&self, config: &Config, topic_types: &[TopicTypePattern], mut custom: Vec<ChannelRule>) -> Routing {
+        let (rules, guards): (Vec<_>, Vec<_>) = channels(config, self).into_iter().unzip();
+        let absent = narrow_custom_channels(&mut custom, self);
 
-/// Whether any role has a limit of sessions.
-pub fn limit_sessions(roles: &Roles) -> bool {
-    roles.iter().any(|role| role.sessions.is_some())
+        Routing {
+            routes: routes_at_edge(&Routes::of(&rules, topic_types, &custom, absent), &rules),
+            channels: rules.iter().zip(guards).map(|(rule, guard)| ChannelSetting::new(rule, guard)).collect(),
+            custom_channels: custom,
+        }
+    }
+
+    fn may_read(&self, topic: &str) -> bool {
+        is_listed(&self.allow, topic)
+    }
+
+    fn narrow(&self, join: Access, topic: &str) -> Access {
+        let rule = self.channels.iter().find(|channel| channel.pattern.matches(topic));
+        stricter(join, rule.map_or(Access::Nobody, |rule| rule.join))
+    }
 }
 
 /// Whether the core cluster has sent its rules, which are never empty. Until then, an edge node serves nothing.
@@ -151,12 +82,6 @@ fn common(one: &Pattern, other: &Pattern) -> Option<Pattern> {
     [(one, other), (other, one)].into_iter().find(|(wide, narrow)| covers(wide, narrow)).map(|(_, it)| it.clone())
 }
 
-/// The permissions of clients without a token.
-pub(super) fn anonymous(config: &Config, core: &CoreRules) -> AnonymousPermissions {
-    let own = anonymous_at_edge(config);
-    AnonymousPermissions { read: core.anonymous.read && own.read, write: core.anonymous.write && own.write }
-}
-
 /// The most that the edge node's own settings permit. `write` restricts clients only if it is set explicitly.
 fn anonymous_at_edge(config: &Config) -> AnonymousPermissions {
     let own = config.auth.anonymous;
@@ -165,7 +90,7 @@ fn anonymous_at_edge(config: &Config) -> AnonymousPermissions {
 
 /// The channel rules of an edge node, each with its guard. A topic gets its kind from the core cluster's rule, and the
 /// stricter permissions of both rules.
-pub(super) fn channels(config: &Config, core: &CoreRules) -> Vec<(ChannelRule, Option<Arc<str>>)> {
+fn channels(config: &Config, core: &CoreRules) -> Vec<(ChannelRule, Option<Arc<str>>)> {
     if !are_known(core) {
         return Vec::new();
     }
@@ -207,7 +132,7 @@ pub(super) fn channels(config: &Config, core: &CoreRules) -> Vec<(ChannelRule, O
 }
 
 /// Restricts the permissions on custom channels. Returns the patterns of those that only the core cluster has.
-pub(super) fn narrow_custom_channels(custom: &mut [ChannelRule], core: &CoreRules) -> Vec<Pattern> {
+fn narrow_custom_channels(custom: &mut [ChannelRule], core: &CoreRules) -> Vec<Pattern> {
     for rule in custom.iter_mut().filter(|_| !are_known(core)) {
         (rule.join, rule.write) = (Access::Nobody, Access::Nobody);
     }
@@ -224,9 +149,37 @@ pub(super) fn narrow_custom_channels(custom: &mut [ChannelRule], core: &CoreRule
     absent
 }
 
+/// Marks the routes of rooms, which an edge node reads from the core cluster, and those that it cannot serve.
+fn routes_at_edge(routes: &Routes, channels: &[ChannelRule]) -> Routes {
+    let mut marked = Vec::new();
+    // The rule of a readable room is cut out of the rule that follows it. If that one is a catch-all, built-in
+    // names must match before both, so the room waits here.
+    let mut rooms = Vec::new();
+    for (pattern, route) in routes.iter() {
+        let Route::Channel(index) = route else {
+            marked.push((pattern, route));
+            continue;
+        };
+        match channels[index].kind {
+            ChannelKind::Ticker | ChannelKind::State(_) | ChannelKind::Topic { .. } => marked.push((pattern, route)),
+            ChannelKind::Room { .. } => rooms.push((pattern, Route::CoreRoom(index))),
+            ChannelKind::Doc(_) | ChannelKind::Occupancy => {
+                marked.append(&mut rooms);
+                marked.push((pattern, Route::NotAtEdge));
+            }
+        }
+    }
+    marked.into_iter().collect()
+}
+
 #[cfg(test)]
 mod tests {
+    use tickwire_access::settings::Precedence;
+    use tickwire_auth::Roles;
+    use tickwire_market::Delays;
+
     use super::*;
+    use crate::core_rules::CoreChannel;
 
     /// Who may join a topic at an edge node with these settings. It may read `ticker:EUR*` and `ticker:VIP`.
     fn join(edge: &str, topic: &str) -> Option<Access> {
@@ -272,5 +225,19 @@ mod tests {
         ] {
             assert_eq!(join(edge, topic), expected, "{topic} with {edge}");
         }
+    }
+
+    #[test]
+    fn room_of_a_catch_all_takes_no_built_in_name() {
+        let rules =
+            "topics.built_in = []\nchannel = [{pattern = 'bars*', kind = 'room'}, {pattern = '*', kind = 'doc'}]";
+        let channels = Config::parse("t.toml", rules, &[]).unwrap().channels;
+        let pattern = "bars:*".parse().unwrap();
+        let bars = TopicTypePattern { pattern, precedence: Precedence::BeforeCatchAll, topic_type: 1 };
+
+        let routes = routes_at_edge(&Routes::of(&channels, &[bars], &[], Vec::new()), &channels);
+
+        let found = ["bars:A:1m", "barstool", "other"].map(|topic| routes.find(topic).unwrap());
+        assert_eq!(found, [Route::TopicType(1), Route::CoreRoom(0), Route::NotAtEdge]);
     }
 }
