@@ -5,6 +5,7 @@
 
 mod failure;
 mod hello;
+mod last_flight;
 mod provider;
 #[cfg(test)]
 mod tests;
@@ -24,7 +25,7 @@ use hashbrown::HashMap;
 use parking_lot::Mutex;
 use tickwire_broker::Credential;
 
-use self::{failure::Failure, hello::ClientHello};
+use self::{failure::Failure, hello::ClientHello, last_flight::LastFlight};
 use crate::{AMPLIFICATION_MAX, Peer, Refusal, RefusalKind, Transport, metrics};
 
 /// How long a client may take for its handshake. That needs two round trips, and each can take a minute in a narrowband
@@ -95,6 +96,7 @@ struct Handshake {
     /// How many more bytes may be sent to the address, which the handshake has not verified yet.
     credit: usize,
     claim: Option<Claim>,
+    last_flight: LastFlight,
 }
 
 /// The key that a client says it has.
@@ -287,7 +289,15 @@ impl DtlsListener {
         let link = u32::try_from(number % u64::from(u32::MAX)).unwrap_or_default();
         let peer = Peer { link, ..sender };
         let association = Association { dtls: Dtls::new_12_psk(Arc::clone(&self.config), now), peer, heard_at: now };
-        let handshake = Handshake { association, number, began_at: now, client_random, credit: 0, claim: None };
+        let handshake = Handshake {
+            association,
+            number,
+            began_at: now,
+            client_random,
+            credit: 0,
+            claim: None,
+            last_flight: LastFlight::default(),
+        };
         self.handshakes.insert(address, Box::new(handshake));
         self.handshake_order.insert(number, address);
     }
@@ -303,6 +313,9 @@ impl DtlsListener {
         let dtls = &mut handshake.association.dtls;
         let handled = dtls.handle_timeout(now).and_then(|()| datagram.map_or(Ok(()), |it| dtls.handle_packet(it)));
         handshake.claim = self.keys.last_claim.lock().take().or(handshake.claim.take());
+        if handshake.claim.is_some() {
+            handshake.last_flight = handshake.last_flight.after(datagram.unwrap_or_default());
+        }
         handshake.credit += AMPLIFICATION_MAX * datagram.map_or(0, <[u8]>::len);
         let first_event = self.outputs.events.len();
         let progress = self.outputs.take(&mut handshake.association, &mut handshake.credit, now);
@@ -310,9 +323,10 @@ impl DtlsListener {
             (Some(Claim { credential: Some(_), .. }), Ok(())) if progress == Progress::Connected => {
                 return self.open_connection(address, first_event, now);
             }
+            // An unknown name fails at the same message as a wrong secret, so the client cannot tell them apart.
+            (Some(claim), Ok(())) if handshake.last_flight == LastFlight::Finished => claim.failure(),
             (_, Ok(())) if progress == Progress::None && now < handshake.began_at + HANDSHAKE_TIMEOUT => return,
             (_, Ok(())) => Failure::Timeout,
-            // An unknown name fails at the same message as a wrong secret, so the client cannot tell them apart.
             (Some(claim), Err(Failure::Other(_))) => claim.failure(),
             (_, Err(failure)) => failure,
         };

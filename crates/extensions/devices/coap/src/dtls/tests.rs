@@ -1,6 +1,7 @@
 use super::{
     failure::{DECODE_ERROR, DECRYPT_ERROR, HANDSHAKE_FAILURE, PROTOCOL_VERSION},
     hello::{DTLS_1_0, DTLS_1_2},
+    last_flight::records,
     *,
 };
 
@@ -48,14 +49,6 @@ fn client_hello(version: [u8; 2], suite: [u8; 2], extensions: &[u8]) -> Vec<u8> 
     let length = u8::try_from(body.len()).unwrap();
     let record_header = [&[22][..], &version, &[0; 9], &[12 + length]].concat();
     [&record_header[..], &[1, 0, 0, length, 0, 0, 0, 0, 0, 0, 0, length], &body].concat()
-}
-
-fn records(mut datagram: &[u8]) -> Vec<&[u8]> {
-    std::iter::from_fn(|| {
-        let length = u16::from_be_bytes([*datagram.get(11)?, datagram[12]]);
-        datagram.split_off(..13 + usize::from(length))
-    })
-    .collect()
 }
 
 impl Port {
@@ -152,12 +145,32 @@ fn wrong_name_and_wrong_secret_differ_only_in_the_log() {
         port.round_trip(&mut client);
         port.round_trip(&mut client);
         let last_flight = datagrams(&mut client).concat();
-        let alerts: Vec<_> = records(&last_flight).into_iter().map(|record| port.alert_for(record)).collect();
+        let alerts: Vec<_> = records(&last_flight).map(|record| port.alert_for(record)).collect();
         assert_eq!(alerts, [None, None, Some(DECRYPT_ERROR)]);
         assert!(port.seen[0].contains(cause) && port.seen[0].contains(identity), "{:?}", port.seen);
         assert!(port.listener.handshakes.is_empty() && port.listener.connections.is_empty());
         // The client repeats its flight if the alert is lost.
         assert_eq!(port.alert_for(&last_flight), Some(HANDSHAKE_FAILURE));
+    }
+}
+
+#[test]
+fn last_flight_in_any_order_is_not_taken_for_a_wrong_key() {
+    for order in [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]] {
+        let mut port = Port::new(10, 10);
+        let mut client = port.client("meter-7", SECRET);
+        port.round_trip(&mut client);
+        port.round_trip(&mut client);
+        let last_flight = datagrams(&mut client).concat();
+        let records: Vec<_> = records(&last_flight).collect();
+
+        for index in order {
+            port.listener.receive(address(1), 0, records[index], port.now);
+        }
+        port.take_events();
+
+        assert!(port.seen.iter().all(|event| event.starts_with("opened")), "{order:?}: {:?}", port.seen);
+        assert_eq!(port.listener.handshakes.len() + port.listener.connections.len(), 1, "{order:?}");
     }
 }
 
