@@ -75,26 +75,36 @@ impl Sub for Count {
 const WRITES: [&str; 8] = ["pwrite", "pwrite64", "send", "sendto", "sendmsg", "sendmmsg", "write", "writev"];
 
 /// Wakes a thread with one write.
-const WAKE_UP: &str = "mio::waker::Waker::wake";
+pub(crate) const WAKE_UP: &str = "<mio::waker::Waker>::wake";
 
-const ALLOCATIONS: [&str; 3] = ["mi_malloc_aligned", "mi_zalloc_aligned", "mi_realloc_aligned"];
+/// The functions of mimalloc that its binding for Rust calls.
+pub(crate) const ALLOCATIONS: [&str; 8] = [
+    "mi_wmalloc_small",
+    "mi_wzalloc_small",
+    "mi_malloc",
+    "mi_zalloc",
+    "mi_realloc",
+    "mi_malloc_aligned",
+    "mi_zalloc_aligned",
+    "mi_realloc_aligned",
+];
 
 /// At startup this function measures the frequency of the processor's counter, in a loop that runs until the result is precise. Its millions of
 /// instructions vary randomly and belong to no piece of work, so they are subtracted.
-const CALIBRATION: &str = "quanta::Calibration::calibrate";
+const CALIBRATION: &str = "<quanta::Calibration>::calibrate";
 
 /// The server calls these functions on a timer. How often depends on the speed of the machine, so they are subtracted too. None may call another.
 pub(crate) const PERIODIC: [&str; 10] = [
-    "tickwire_cluster::membership_task::MembershipTask::tick",
-    "tickwire_market::market::maintenance::<impl tickwire_market::market::Market>::sweep",
+    "<tickwire_cluster::membership_task::MembershipTask>::tick",
+    "<tickwire_market::market::Market>::sweep",
     "tickwire_runtime::freed_memory::tidy_heap",
     "tickwire_runtime::memory::resident",
     "tickwire_runtime::memory::socket_buffers",
-    "tickwire_runtime::telemetry::counters::Counters::sum",
-    "metrics_exporter_prometheus::recorder::PrometheusHandle::render",
-    "tickwire_topics::events::Watch::count",
-    "tickwire_topics::events::Watch::follow",
-    "chitchat::server::spawn_chitchat::{{closure}}::{{closure}}",
+    "<tickwire_runtime::telemetry::counters::Counters>::sum",
+    "<metrics_exporter_prometheus::recorder::PrometheusHandle>::render",
+    "<tickwire_topics::events::Watch>::count",
+    "<tickwire_topics::events::Watch>::follow",
+    "chitchat::server::spawn_chitchat::{closure#0}::{closure#0}",
 ];
 
 /// The part of a run that a file of callgrind covers.
@@ -216,7 +226,7 @@ calls=5 50
 16 400
 
 fn=(4) worker
-cfn=(6) quanta::Calibration::calibrate
+cfn=(6) <quanta::Calibration>::calibrate
 calls=1 0
 * 234
 cob=(2)
@@ -226,10 +236,10 @@ calls=4 0
 cfn=(5) writev
 calls=1 0
 * 12
-cfn=(8) mio::waker::Waker::wake
+cfn=(8) <mio::waker::Waker>::wake
 calls=2 0
 * 12
-cfn=(7) tickwire_topics::events::Watch::count
+cfn=(7) <tickwire_topics::events::Watch>::count
 calls=1 0
 * 66
 totals: 1300
@@ -262,12 +272,12 @@ totals: 63
     fn window_needs_no_calibration_and_leaves_gossip_out() {
         let file = "\
 fn=(1) task
-cfn=(2) chitchat::server::spawn_chitchat::{{closure}}::{{closure}}
+cfn=(2) chitchat::server::spawn_chitchat::{closure#0}::{closure#0}
 calls=2 0
 0 300
 
 fn=(2)
-cfn=(3) chitchat::server::spawn_chitchat::{{closure}}::{{closure}}::{{closure}}
+cfn=(3) chitchat::server::spawn_chitchat::{closure#0}::{closure#0}::{closure#0}
 calls=2 0
 0 200
 totals: 1300
