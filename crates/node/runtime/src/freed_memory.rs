@@ -16,8 +16,9 @@ const ALLOCATION_BYTES: usize = 2 << 10;
 /// A larger change of the memory counts as a burst.
 const BURST_BYTES: u64 = 4 << 20;
 
-/// The buffers of a burst are freed within two rounds, and their pages leave the process a second after they are found.
-const ROUNDS_AFTER_BURST: u32 = 5;
+/// The buffers of a burst are freed within two rounds, and their pages leave the process four seconds after they are
+/// found.
+const ROUNDS_AFTER_BURST: u32 = 8;
 
 #[derive(Debug, Default)]
 pub(crate) struct FreedMemory {
@@ -71,5 +72,5 @@ fn threads_are_woken_only_for_a_while_after_a_burst() {
     let mut freed = FreedMemory::default();
     let mut rounds = |mebibytes: u64| (0..20).filter(|_| freed.follows_burst(mebibytes << 20)).count();
 
-    assert_eq!([100, 102, 104, 101, 60].map(&mut rounds), [5, 0, 5, 0, 5]);
+    assert_eq!([100, 102, 104, 101, 60].map(&mut rounds), [8, 0, 8, 0, 8]);
 }

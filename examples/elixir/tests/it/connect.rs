@@ -81,7 +81,9 @@ async fn each_refusal_has_its_code() {
 async fn reads_of_the_api_ask_the_hook_unless_they_have_a_key() {
     let cluster = start(1, || app(&Arc::default())).await;
     cluster.publish(0, json!({"symbol": "ACME", "last": "7"})).await;
-    let read = |session| Request::get("/v1/quotes/ACME").header("cookie", format!("city=Köln; session={session}"));
+    let read = |session| {
+        Request::get("/v1/quotes/ACME").header("cookie", format!("city=Köln; session={session}").into_bytes())
+    };
     assert_eq!(outcome(&cluster, read("ended")).await, "401 connect_refused");
     assert_eq!(outcome(&cluster, read("limited")).await, "403 forbidden");
     assert_eq!(outcome(&cluster, read("error")).await, "503 connect_failed");

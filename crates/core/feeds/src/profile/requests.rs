@@ -235,7 +235,7 @@ pub(super) fn fill_headers(
     fill: impl Fn(&Template) -> String,
 ) -> Result<HeaderMap, String> {
     let header = |(name, value)| {
-        let header = HeaderName::try_from(name).ok().zip(HeaderValue::try_from(fill(value)).ok());
+        let header = HeaderName::try_from(name).ok().zip(HeaderValue::from_bytes(fill(value).as_bytes()).ok());
         header.ok_or_else(|| format!("the header {name:?} has a character that HTTP forbids"))
     };
     headers.iter().map(header).collect()

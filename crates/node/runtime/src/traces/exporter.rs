@@ -155,7 +155,7 @@ fn lazy_channel(endpoint: &Endpoint, tls: &TlsContents) -> Result<Channel, tonic
 /// The headers of each request. Invalid ones are left out.
 fn metadata_of(headers: Vec<(String, String)>) -> MetadataMap {
     let parse = |(name, value): (String, String)| {
-        let mut value = HeaderValue::try_from(value).ok()?;
+        let mut value = HeaderValue::from_bytes(value.as_bytes()).ok()?;
         value.set_sensitive(true);
         Some((HeaderName::try_from(name).ok()?, value))
     };

@@ -65,7 +65,7 @@ impl Nodes {
             fs::write(folder.path().join(name), text).unwrap();
             folder.path().join(name)
         };
-        let pair = rcgen::KeyPair::generate().unwrap();
+        let pair = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let common = format!(
             "{ALL_NODES}auth.jwt = {{issuer = 'id', audience = 'prices', pem_file = {:?}}}",
             write("tokens.pem", &pair.public_key_pem()).to_str().unwrap()

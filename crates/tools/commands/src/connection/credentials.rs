@@ -62,7 +62,7 @@ impl Credential {
         if HeaderValue::from_str(&text).is_err() {
             return Err(Failure::usage(format!(
                 "the value of --{name} or --{name}-file contains characters that are not allowed in a header; \
-                 a {name} must be a single line"
+                 a {name} must be a single line of ASCII"
             )));
         }
         Ok(Some(Self { text, is_flag }))
