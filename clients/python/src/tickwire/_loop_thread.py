@@ -24,7 +24,7 @@ class LoopThread:
         self._stop = asyncio.Event()
         self._finalizer = weakref.finalize(self, self._loop.call_soon_threadsafe, self._stop.set)
         # The exit closes the socket anyway, and the program's own exit handlers may still need it.
-        self._finalizer.atexit = False  # type: ignore[misc]
+        self._finalizer.atexit = False
 
         arguments = (self._loop, self._contexts, self._stop)
         self._thread = threading.Thread(target=_run, args=arguments, name="tickwire", daemon=True)
