@@ -11,13 +11,19 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parent.parent
 LOADS = {"ROWS": "ticker-cluster spread-cluster", "SERVERS": "tickwire tickwire-http", "RUNS": "1", "SECONDS_EACH": "6", "PIN": "1"}
 SAMPLES_MIN = 4
-# A generic function counts with all its instances, because only their hashes differ.
 BYTES_MAX = 1_500_000
+# The name of a generic function includes its types. Instances that differ only after this many characters count as one.
+NAME_LENGTH_MAX = 200
 
 
-def without_hash(symbol: str) -> str:
-    """The start of a symbol that stays the same from build to build."""
-    return re.sub(r"(?<=17h)[0-9a-f]{16}E.*|\.(llvm|part|isra|constprop|cold)\b.*", "", symbol)
+def pattern_of(symbol: str) -> str:
+    """A pattern for the linker that matches the start of a symbol in every build."""
+    name = symbol.partition(".")[0]
+    if name.startswith("_R"):
+        # Rust's names contain the hashes of crates, and back references whose offsets depend on the length of these hashes.
+        name = re.sub(r"Cs[0-9A-Za-z]{8,11}_", "Cs*_", name)
+        name = re.sub(r"B[0-9A-Za-z]{0,3}_", "B*_", name)
+    return name[:NAME_LENGTH_MAX]
 
 
 def output_fields(*command: str) -> list[list[str]]:
@@ -28,7 +34,7 @@ def sizes_of(binary: str) -> Counter[str]:
     sizes: Counter[str] = Counter()
     for fields in output_fields("nm", "--print-size", binary):
         if len(fields) == 4 and fields[2] in "tTW":
-            sizes[without_hash(fields[3])] += int(fields[1], 16)
+            sizes[pattern_of(fields[3])] += int(fields[1], 16)
     return sizes
 
 
@@ -43,7 +49,7 @@ def samples_of(binary: str) -> Counter[str]:
         for load in peers, day:
             subprocess.run([*record, *load], env=os.environ | LOADS, check=True)
             samples += output_fields("perf", "script", f"--input={profile}", "--cpu=0", "--no-demangle", "--fields=ip,sym")
-    return Counter(without_hash(fields[1]) for fields in samples if len(fields) == 2)
+    return Counter(pattern_of(fields[1]) for fields in samples if len(fields) == 2)
 
 
 def main(binary: str) -> None:
