@@ -22,6 +22,8 @@ class Member {
     this.client = new RealtimeClient(server.socket(), {
       params: { apikey: "anon" },
       transport: WebSocket,
+      // In version 2, this client sends broadcasts in a binary frame that Phoenix does not have.
+      vsn: "1.0.0",
       timeout: 5_000,
       reconnectAfterMs: () => 50,
     });

@@ -281,8 +281,10 @@ async fn sslmode_decides_how_the_certificate_is_checked() {
 #[ignore = "needs PostgreSQL"]
 async fn untrusted_remote_server_is_refused_with_the_remedy() {
     let postgres = Postgres::start().await;
-    // The resolver reads this name as 127.0.0.1, but the store takes it for another machine.
-    let url = |options| postgres.url("0x7f000001", options);
+    // The resolver reads the first name as 127.0.0.1, but the store takes it for another machine. That name is invalid in
+    // TLS, so the error comes from the second host.
+    let hosts = format!("0x7f000001:{},127.0.0.1", postgres.server.port);
+    let url = |options| postgres.url(&hosts, options);
 
     let error = postgres.open_url(&url("")).await.unwrap_err().to_string();
     assert!(error.contains("UnknownIssuer") && error.contains("add sslmode=require"), "{error}");

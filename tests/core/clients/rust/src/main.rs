@@ -20,7 +20,8 @@ struct Driver {
 }
 
 fn print(message: &Value) {
-    println!("{message}");
+    // Node.js, which reads these lines, takes Unicode's line separator for the end of one.
+    println!("{}", message.to_string().replace('\u{2028}', "\\u2028"));
 }
 
 fn value(payload: &Payload) -> Value {
