@@ -39,7 +39,7 @@ const folder = temporaryFolder();
 async function issue(name, signer) {
   const [file, key] = ["pem", "key"].map((ending) => join(folder, `${name}.${ending}`));
   const extensions = ["basicConstraints=CA:FALSE", "subjectAltName=IP:127.0.0.1"].flatMap((extension) => ["-addext", extension]);
-  const signing = signer ? ["-CA", join(folder, `${signer}.pem`), "-CAkey", join(folder, `${signer}.key`), ...extensions] : [];
+  const signing = signer ? ["-CA", join(folder, `${signer}.pem`), "-CAkey", join(folder, `${signer}.key`), ...extensions] : ["-addext", "keyUsage=keyCertSign"];
   const newKey = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-keyout", key];
   await run("openssl", ["req", "-x509", ...newKey, "-subj", `/CN=${name}`, "-days", "2", "-out", file, ...signing]);
   if (signer) appendFileSync(file, readFileSync(key));

@@ -12,7 +12,9 @@ export function certificates(...lists) {
   const folder = mkdtempSync(join(tmpdir(), "tickwire-certificate-"));
   const openssl = (...args) => execFileSync("openssl", args, { cwd: folder, stdio: ["ignore", "ignore", "pipe"] });
   const key = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes"];
-  openssl("req", "-x509", ...key, "-days", "2", "-subj", "/CN=authority", "-keyout", "ca.key", "-out", "ca.crt");
+  // Python trusts an authority only if it states the use of its key.
+  const authority = ["-subj", "/CN=authority", "-addext", "keyUsage=keyCertSign"];
+  openssl("req", "-x509", ...key, "-days", "2", ...authority, "-keyout", "ca.key", "-out", "ca.crt");
   const made = lists.map((names) => {
     openssl("req", "-new", ...key, "-subj", "/CN=node", "-keyout", "tls.key", "-out", "request");
     writeFileSync(join(folder, "names"), `subjectAltName=${names.map((name) => `${isIP(name) ? "IP" : "DNS"}:${name}`).join(",")}\nextendedKeyUsage=serverAuth,clientAuth\n`);
