@@ -7,7 +7,7 @@ import { JAVA_OPTIONS, TOOLS, fileWith, killAtExit, until } from "../../../suppo
 
 const COMMANDS = {
   go: ["./watchlist"],
-  java: ["java", ...JAVA_OPTIONS, "-cp", "target/classes:target/dependency/*", "Watch"],
+  java: ["java", ...JAVA_OPTIONS, "--enable-native-access=ALL-UNNAMED", "-cp", "target/classes:target/dependency/*", "Watch"],
 };
 
 const entryOf = ({ live, values: { number: _, symbol, ...row } }) => [symbol, { live, ...row }];
