@@ -62,7 +62,7 @@ impl KeptValue {
         }
         self.is_binary = is_binary;
         self.payload.clear();
-        self.payload.extend(payload);
+        self.payload.extend_from_slice_copy(payload);
         if self.payload.capacity() > 2 * payload.len() + SPARE_BYTES_MAX {
             self.payload.shrink_to_fit();
         }

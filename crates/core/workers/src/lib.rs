@@ -64,5 +64,6 @@ pub use panics::catch_panic;
 pub use pool::Pool;
 pub use protocol::{Protocol, ProtocolNumber};
 pub use shared::WorkerHandle;
+pub use socket::ensure_slot;
 pub use transport::Transport;
 pub use worker::Worker;

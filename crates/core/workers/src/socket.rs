@@ -25,12 +25,12 @@ const USUAL_SUBSCRIPTIONS: usize = 1_000;
 /// The room for each further subscription: its first value, an update and a status, which cannot be merged any further.
 const BYTES_PER_FURTHER_SUBSCRIPTION: usize = 1_024;
 
-/// Makes sure that a list has a slot. Short lists get no spare room, because most sockets keep their few subscriptions.
-pub(crate) fn ensure_slot<T>(slots: &mut Vec<Option<T>>, slot: usize) {
+/// Makes sure that a list has a slot. It grows by only an eighth, because most sockets keep their few subscriptions.
+pub fn ensure_slot<T>(slots: &mut Vec<Option<T>>, slot: usize) {
+    if slots.capacity() <= slot {
+        slots.reserve_exact(slot + 1 + slot / 8 - slots.len());
+    }
     if slots.len() <= slot {
-        if slot < USUAL_SUBSCRIPTIONS {
-            slots.reserve_exact(slot + 1 - slots.len());
-        }
         slots.resize_with(slot + 1, || None);
     }
 }

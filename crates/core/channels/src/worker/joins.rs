@@ -44,10 +44,7 @@ impl Turn<'_> {
 
         let Some(socket) = self.phoenix.socket(key) else { return };
         let index = slot as usize;
-        if socket.channels.len() <= index {
-            socket.channels.reserve_exact(index + 1 - socket.channels.len());
-            socket.channels.resize_with(index + 1, || None);
-        }
+        tickwire_workers::ensure_slot(&mut socket.channels, index);
         socket.channels[index] =
             Some(ChannelEntry { handle: handle.clone(), channel: None, queued_commands: Vec::new() });
         let (info, now) = (Arc::clone(&socket.info), self.worker.now());

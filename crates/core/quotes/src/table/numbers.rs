@@ -205,7 +205,7 @@ fn bare(cell: &[u8]) -> Option<SmallVec<u8, 64>> {
         if !has_three || !is_digits(&bare) {
             return None;
         }
-        bare.extend(group.as_bytes());
+        bare.extend_from_slice_copy(group.as_bytes());
     }
     let is_part = |byte: &u8| byte.is_ascii_digit() || matches!(byte, b',' | b'.');
     (bare.first().is_some_and(u8::is_ascii_digit) && bare.iter().all(is_part)).then_some(bare)
@@ -258,7 +258,7 @@ fn joined(whole: &[u8], fraction: Option<&[u8]>) -> Separated {
     let mut text: SmallVec<u8, 64> = whole.iter().copied().filter(u8::is_ascii_digit).collect();
     if let Some(fraction) = fraction {
         text.push(b'.');
-        text.extend(fraction);
+        text.extend_from_slice_copy(fraction);
     }
     Decimal::parse(&text).map_or(Separated::No, Separated::Number)
 }

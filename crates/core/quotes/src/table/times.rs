@@ -87,7 +87,7 @@ impl Calendar {
         }
         let mut cell = SmallVec::<u8, 64>::from(date);
         cell.push(b' ');
-        cell.extend(clock);
+        cell.extend_from_slice_copy(clock);
         self.calendar(&cell)
     }
 
@@ -345,7 +345,7 @@ impl Clock {
         }
         text.push(b'0');
         text.truncate(text.len() - usize::from(!self.fraction.is_empty()));
-        text.extend(&self.fraction);
+        text.extend_from_slice_copy(&self.fraction);
         text.push(b'Z');
         parse_ts(&text).ok()?.checked_sub(zone * 60_000_000)
     }
