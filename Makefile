@@ -7,6 +7,7 @@ MAKEFLAGS += --no-builtin-rules
 CARGO ?= cargo
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 PAGE := crates/node/node/page
+EXAMPLE_PAGES := crates/extensions/shared/page
 MONITORING := tests/deploy/monitoring
 STREAMS := tests/extensions/streams
 LINT := tests/tools/lint
@@ -137,8 +138,9 @@ push-image: ## Push the image of a release for all architectures to REPOSITORY=r
 	@touch $@
 
 .PHONY: page
-page: $(PAGE)/$(NODE_MODULES) ## Rebuild the web page after a change of its sources. The repository contains the result
+page: tools-page ## Rebuild the web pages after a change of their sources. The repository contains the result
 	npm run --prefix $(PAGE) --silent build
+	npm run --prefix $(EXAMPLE_PAGES) --silent build
 
 .PHONY: packages
 packages: $(TYPESCRIPT)/$(NODE_MODULES) ## Pack the packages for TypeScript and Python into target/packages. Needs Node.js and Python, but no Rust
@@ -158,12 +160,13 @@ fmt: ## Format the code
 	$(CARGO) fmt --all
 
 .PHONY: lint
-lint: $(PAGE)/$(NODE_MODULES) $(TYPESCRIPT)/$(NODE_MODULES) $(LINT)/$(NODE_MODULES) $(SITE)/$(NODE_MODULES) tools-harness ## Run the linters of all languages and the type checkers, and check formatting, licences and advisories
+lint: tools-page $(TYPESCRIPT)/$(NODE_MODULES) $(LINT)/$(NODE_MODULES) $(SITE)/$(NODE_MODULES) tools-harness ## Run the linters of all languages and the type checkers, and check formatting, licences and advisories
 	@$(CPLUSPLUS)
 	$(CARGO) fmt --all --check
 	@echo "checking all crates with clippy (usually 7 minutes the first time)"
 	$(CLIPPY) -- --deny warnings
 	npm run --prefix $(PAGE) --silent check
+	npm run --prefix $(EXAMPLE_PAGES) --silent check
 	npm run --prefix $(TYPESCRIPT) --silent check
 	$(PAGE)/node_modules/.bin/tsc --project $(SITE)
 	@tests/tools/install/linters "$(TARGET)/tools"
@@ -205,7 +208,7 @@ next-version:
 
 .PHONY: broker-contract
 broker-contract:
-	$(CARGO) test $(TEST_FEATURES) --package tickwire-connectors --lib --no-run --quiet
+	$(CARGO) test $(TEST_FEATURES) --package tickwire-connectors --test contract --no-run --quiet
 
 .PHONY: last-release
 last-release:
@@ -252,7 +255,7 @@ tools-programs: tools-harness
 	@deploy/install-python "$(TARGET)/tools/duckdb" duckdb==2.0.1
 
 .PHONY: tools-page
-tools-page: $(PAGE)/$(NODE_MODULES)
+tools-page: $(PAGE)/$(NODE_MODULES) $(EXAMPLE_PAGES)/$(NODE_MODULES)
 
 .PHONY: tools-clients
 tools-clients: tools-browser $(PAGE)/$(NODE_MODULES)

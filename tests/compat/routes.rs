@@ -1,6 +1,10 @@
 //! The HTTP API: the routes of the server's code, and the operations, parameters and fields that `openapi.json` describes.
 
+use std::fs;
+
 use serde_json::{Map, Value};
+use tickwire_node::protocols::http::openapi_document;
+use tickwire_tests::workspace::CRATES;
 
 use crate::{release::List, sources};
 
@@ -30,7 +34,8 @@ pub(crate) fn json_fields() -> List {
 }
 
 fn document() -> Value {
-    serde_json::from_str(&sources::read("crates/node/node/src/protocols/http/openapi.json")).unwrap()
+    let additions = CRATES.values().filter_map(|folder| fs::read_to_string(folder.join("openapi.json")).ok());
+    openapi_document(Vec::from_iter(additions).iter().map(String::as_str))
 }
 
 fn object(value: &Value) -> &Map<String, Value> {

@@ -13,7 +13,8 @@ type OnResponse = (response: { readonly status?: number; readonly reason?: strin
 
 /** The parts of phoenix.js that its type definitions lack. */
 interface Internals {
-  ajax(method: string, headers: unknown, body: unknown, onTimeout: unknown, onResponse: OnResponse): void;
+  /** The arguments between the body and the callback differ between versions. */
+  ajax(method: string, headers: unknown, body: unknown, ...rest: [...unknown[], OnResponse]): void;
   close(code: number, reason: string): void;
 }
 
@@ -21,11 +22,12 @@ export class Polling extends (LongPoll as unknown as new () => Internals) {
   /** Whether a request with several joins is unanswered. */
   #isJoining = false;
 
-  override ajax(method: string, headers: unknown, body: unknown, onTimeout: unknown, onResponse: OnResponse): void {
+  override ajax(method: string, headers: unknown, body: unknown, ...rest: [...unknown[], OnResponse]): void {
+    const onResponse = rest.pop() as OnResponse;
     const isPost = method === "POST";
     if (isPost) this.#isJoining = String(body).split('"phx_join"').length > 2;
 
-    super.ajax(method, headers, body, onTimeout, (response) => {
+    super.ajax(method, headers, body, ...rest, (response) => {
       // phoenix.js would report only the status 403, which an expired token has too.
       if (response?.reason === SESSION_LIMIT.code) return this.close(LIMIT_CLOSE_CODE, response.reason);
       // The server gives no reason when too many messages end a session.

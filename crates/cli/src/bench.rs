@@ -1,6 +1,5 @@
 //! `tickwire bench`
 
-mod coap;
 mod compare;
 mod mesh;
 mod suite;
@@ -17,9 +16,11 @@ use tickwire_bench::{
     BenchError, LimitServer, Load, Peer, Rate, Report, Stall, Target, Traffic, Via, plot, plot::Curve,
 };
 use tickwire_client::Options;
+use tickwire_commands::bench::{hide_tls, refuse_path, refuse_tls, warn_of_debug_build};
+use tickwire_device_commands::bench as coap;
 
 use crate::{
-    connection::{BothPorts, ConnectionArgs, HEADING, Port, Remote, Scope},
+    connection::{BothPorts, HEADING, Port, Scope},
     failure::{Failure, Outcome},
     output,
     remote::{self, Url},
@@ -301,27 +302,6 @@ impl Ports {
     }
 }
 
-fn hide_tls(option: clap::Arg) -> clap::Arg {
-    if ["ca", "tls_cert", "tls_key"].contains(&option.get_id().as_str()) { option.hide(true) } else { option }
-}
-
-/// `TICKWIRE_CA` is no error, because it may be set for other commands.
-fn refuse_tls(connection: &ConnectionArgs) -> Outcome {
-    if connection.has_tls_flag() {
-        return Err(Failure::usage("the bench does not support TLS; leave out --ca, --tls-cert and --tls-key"));
-    }
-    Ok(())
-}
-
-/// The bench posts to the root of a host, where the key could reach another application.
-async fn refuse_path(node: &Remote) -> Outcome {
-    if node.url.base(&node.ca).await? != node.url.origin() {
-        let url = &node.url;
-        return Err(Failure::usage(format!("{url}: the bench cannot post below a path; give the node's own address")));
-    }
-    Ok(())
-}
-
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Measurement")]
 struct Measure {
@@ -455,7 +435,7 @@ pub(crate) async fn run(args: Args) -> Outcome {
     match args.action {
         Action::Measure(scenario) => scenario.run().await,
         Action::Mesh(args) => mesh::run(*args).await,
-        Action::Coap(scenario) => scenario.run().await,
+        Action::Coap(scenario) => scenario.run(failure).await,
         Action::Compare(args) => compare::run(&args),
         Action::LimitServer { sockets, per_call } => limit_server(LimitServer { sockets, per_call, cpu: None }),
         Action::Suite(args) => suite::run(args).await,
@@ -538,12 +518,6 @@ fn print_report(report: &Report, load: &Load, measure: &Measure) -> Outcome {
         write_file(path, &plot::curves("Latency from when an update was due until it was read", &[curve]))?;
     }
     if report.clean() { Ok(()) } else { Err(Failure::Reported) }
-}
-
-fn warn_of_debug_build() {
-    if cfg!(debug_assertions) {
-        output::print_warning("this is a debug build, which is much slower than a release build");
-    }
 }
 
 fn write_file(path: &Path, text: &str) -> Outcome {

@@ -30,7 +30,7 @@ use tickwire_commands::{
 };
 use tickwire_custom::Program;
 use tickwire_custom_commands as call;
-use tickwire_device_commands as device;
+use tickwire_device_commands::device;
 use tickwire_pipeline_commands::{export, rewind};
 use tickwire_script_commands as logic;
 

@@ -137,3 +137,46 @@ async fn next_owner_knows_each_trade_that_was_saved_before_a_crash() {
     assert!(saved.iter().any(Option::is_some), "nothing was saved");
     assert!(saved.iter().zip(&known).all(|(saved, known)| saved <= known), "saved {saved:?}, but known {known:?}");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "make test-faults: slow"]
+async fn former_owner_removes_expired_bars_soon_after_its_start() {
+    /// More than the memory keeps, over two hours.
+    const TIMES: i64 = 480;
+    /// The first round of the retention can come before the node knows the owners.
+    const SECOND_ROUND: std::time::Duration = std::time::Duration::from_secs(30);
+
+    let folder = tempfile::tempdir().unwrap();
+    let directory = |node: usize| folder.path().join(node.to_string());
+    let sets_of_each = (0..2).map(|node| vec![format!("store.path={}", directory(node).display())]).collect();
+    let plan = Plan { sets_of_each, ..Plan::new(2) };
+    let mut cluster =
+        Cluster::start(plan.with(&["store.kind=embedded", "bars.keep_1s=1h", "market.attract_max=0"])).await;
+    let seconds = async |node: &Node, index| {
+        let answer = node.get(&format!("/v1/bars/S{index}?interval=1s&limit=10000")).await?;
+        answer["bars"].as_array().filter(|_| answer["missing"].is_null()).map(Vec::len)
+    };
+
+    // The first node saves all bars, and then half of the symbols leave it.
+    cluster.nodes[1].drain().await;
+    let first = first_minute() / MINUTE_US / 1_440 * 1_440 * MINUTE_US - 1_440 * MINUTE_US;
+    for step in 0..TIMES {
+        publish(&cluster, 0, first + step * MINUTE_US / 4, CLOSE).await;
+    }
+    cluster.start_again(1).await;
+    cluster.agree().await;
+
+    for (index, node) in cluster.nodes.iter_mut().enumerate() {
+        node.drain().await;
+        std::fs::remove_file(directory(index).join("retention.json")).unwrap();
+    }
+    cluster.start_all_again().await;
+    tokio::time::sleep(SECOND_ROUND).await;
+    for index in 0..SYMBOLS {
+        let has_expired = |count: &usize| (1..usize::try_from(TIMES).unwrap()).contains(count);
+        eventually("the first seconds are removed", async || {
+            seconds(&cluster.nodes[0], index).await.filter(has_expired)
+        })
+        .await;
+    }
+}

@@ -30,4 +30,5 @@ mod scene;
 mod shared;
 mod start;
 mod streams;
+mod trades;
 mod upgrade;

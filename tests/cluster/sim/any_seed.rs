@@ -1,10 +1,11 @@
 //! Scenarios that must succeed with every seed. The test suite runs a few seeds, `make sim` many, and `make sim-long` new ones for hours.
 
+use tickwire_bars::{HistoryMutation, TradeMutation};
 use tickwire_faults::{AttractionMutation, Mutation};
 use tickwire_feeds::FeedBookMutation;
 use tickwire_market::{
-    BookMutation, HaltMutation, HistoryMutation, OwnerMutation, PartitionMutation, RecencyMutation, RecoveryMutation,
-    SummaryMutation, TakeoverMutation, TradeMutation,
+    BookMutation, HaltMutation, OwnerMutation, PartitionMutation, RecencyMutation, RecoveryMutation, SummaryMutation,
+    TakeoverMutation,
 };
 use tickwire_sources::SourceMutation;
 use tickwire_state::StateMutation;

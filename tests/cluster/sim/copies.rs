@@ -6,14 +6,14 @@ use std::{sync::Arc, time::Duration};
 use futures_util::future::{BoxFuture, ready};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
+use tickwire_bars::{
+    AnyBar, Bar, BarPrice, BarSeries, Bars, BarsConfig, BarsQuery, CompactBars, Interval, TradeBar, stepped_bars,
+};
 use tickwire_delay_rules::{CopyRecords, DelayQueue, LoggedTick, Losses};
 use tickwire_faults::mutate;
 use tickwire_market::{
     Batch, Clock, ClosedBars, CopyMutation, DayRules, Decimal, Delays, Market, MarketConfig, MarketSeams, Notice,
-    Quote, Recency, Splits, State, Symbol, Tick, TickRecorder, TradingDay,
-    bars::{AnyBar, Bar, BarPrice, Bars, BarsConfig, BarsQuery, CompactBars, Interval, TradeBar},
-    decode::decode_json,
-    stepped_bars,
+    Quote, Recency, Splits, State, Symbol, Tick, TickRecorder, TradingDay, decode::decode_json,
 };
 use tickwire_pubsub::{LoneNode, NodeId, PubSub};
 use tickwire_sinks::log::LogId;
@@ -91,7 +91,8 @@ impl Side {
             peers: node.clone(),
             pubsub: PubSub::new(node),
             clock: clock.clone(),
-            taps: vec![Arc::new(mid.clone()), Arc::new(traded.clone())],
+            bars: Some(BarSeries { mid: mid.clone(), trades: traded.clone() }),
+            taps: Vec::new(),
             recorder,
         };
 

@@ -3,11 +3,9 @@
 use std::collections::BTreeMap;
 
 use fastrand::Rng;
+use tickwire_bars::{AnyBar, Bar, BarImport, ImportLevel, ImportMutation, ImportedRow, ImportedSeries, Interval};
 use tickwire_faults::mutate;
-use tickwire_market::{
-    BarImport, Decimal, ImportLevel, ImportMutation, ImportedRow, ImportedSeries,
-    bars::{AnyBar, Bar, Interval},
-};
+use tickwire_market::Decimal;
 
 use crate::seeds::{mutate_named, try_seeds};
 

@@ -6,7 +6,7 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use tickwire_market::{Symbol, TapTrades, TapUpdate, TradeChange, UpdateTap};
+use tickwire_market::{TapUpdate, UpdateTap};
 use tickwire_pubsub::{Epoch, NodeId, Stamp};
 use tokio::time::Instant;
 
@@ -27,8 +27,6 @@ struct Records {
     epochs: BTreeMap<(String, Epoch), (u64, NodeId)>,
     /// The stamp of each accepted quote.
     accepted: BTreeMap<(String, u64), Stamp>,
-    /// How often the bars of all nodes together count each trade, by its symbol and its price.
-    trades: BTreeMap<(Symbol, String), i64>,
     /// The first violation. It is reported later, because the market catches panics while it stamps.
     violation: Option<String>,
     /// The first quote that was accepted again when its publisher repeated it.
@@ -61,11 +59,6 @@ impl Ledger {
         for ((symbol, first), (next, second)) in records.epochs.keys().zip(records.epochs.keys().skip(1)) {
             assert!(symbol != next, "{symbol} was opened twice: {first:?} {second:?}");
         }
-    }
-
-    /// How often the bars of all nodes together count the trade with this price.
-    pub(crate) fn trade_count(&self, symbol: &Symbol, price: u64) -> i64 {
-        self.records.lock().unwrap().trades.get(&(symbol.clone(), price.to_string())).copied().unwrap_or_default()
     }
 
     /// Logs an event. Two runs with the same seed must have the same log.
@@ -121,19 +114,6 @@ impl UpdateTap for Tap {
         for update in updates {
             let bid = update.bid.unwrap().to_string().parse().unwrap();
             records.record_stamped(&self.node, update.symbol.as_str(), update.stamp, bid);
-        }
-    }
-
-    fn offer_trades(&self, trades: &TapTrades<'_>) {
-        self.revise_trades(trades.symbol, trades.accepted_us, trades.changes);
-    }
-
-    fn revise_trades(&self, symbol: &Symbol, _: i64, changes: &[TradeChange]) {
-        let mut records = self.ledger.records.lock().unwrap();
-        for (trade, count) in changes.iter().flat_map(|change| [(change.added, 1), (change.removed, -1)]) {
-            if let Some(trade) = trade {
-                *records.trades.entry((symbol.clone(), trade.price.to_string())).or_default() += count;
-            }
         }
     }
 

@@ -8,7 +8,7 @@ use tickwire_pubsub::BatchMutation;
 
 use crate::{
     attraction::{faults_while_symbols_move, room_for_one},
-    gaps::status_lost_with_its_update,
+    gaps::{status_lost_before_a_handover, status_lost_with_its_update},
     scenarios::{
         Scenario, cold_start, failure, faults_before_the_close, faults_with_saved_values,
         goodbye_with_a_quote_in_flight, interrupted_handover, last_handover, lost_handover, lost_relays, random_faults,
@@ -44,7 +44,7 @@ const FOUND: &[Found<Mutation>] = &[
     (Mutation::SnapshotForgotten, faults_before_the_close, 57, "has seen"),
     (Mutation::RelayedUnconfirmed, lost_relays, 37, "shows an old value"),
     (Mutation::SilenceIsRefusal, interrupted_handover, 139, "shows the wrong state"),
-    (Mutation::LastClaimHolds, faults_before_the_close, 39, "wrong owner"),
+    (Mutation::LastClaimHolds, faults_before_the_close, 83, "wrong owner"),
     (Mutation::OwnClaimForgotten, lost_handover, 3, "no quote is accepted"),
     (Mutation::NoDoubt, faults_before_the_close, 257, "shows an old value"),
     (Mutation::TakenOverInSilence, faults_before_the_close, 1_211, "shows the wrong state"),
@@ -120,7 +120,7 @@ fn simulator_finds_each_mutation_of_owners() {
         (OwnerMutation::HandoverTimeoutsAddUp, faults_with_saved_values, 400_000_010, "is owned by"),
         (OwnerMutation::OpenedBeforePeersKnow, simultaneous_start, 0, "was opened twice"),
         (OwnerMutation::ClaimOfDeadOwnerUntold, faults_while_symbols_move, 7_000_011, "no quote is accepted"),
-        (OwnerMutation::StatusInFlightLost, random_faults, 20_294_096_577_310, "shows the wrong state"),
+        (OwnerMutation::StatusInFlightLost, status_lost_before_a_handover, 0, "shows the wrong state"),
         (OwnerMutation::NewOwnerOvertakesItsQuotes, faults_while_symbols_move, 13, "OutOfOrder"),
         (OwnerMutation::StatusOfGapLost, status_lost_with_its_update, 0, "shows the wrong state"),
         (OwnerMutation::GoneOwnerFollowed, random_faults, 5_560_000_002_423, "shows an old value"),

@@ -22,8 +22,7 @@ const FOUND: &[Found<RecoveryMutation>] = &[
     (RecoveryMutation::FirstFolderShown, staggered_start, 0, "before the other folders"),
     (RecoveryMutation::TradesOfOlderValueKept, staggered_start, 0, "counts twice"),
     (RecoveryMutation::SavedSidesDropped, last_prices_before_the_other_folders, 0, "the saved bid"),
-    (RecoveryMutation::LastPriceErased, quotes_at_a_lone_node, 0, "the last price"),
-    (RecoveryMutation::NextHeirUntold, crash_during_a_drain, 3, "counts twice"),
+    (RecoveryMutation::LastPriceErased, quotes_at_the_former_owner, 0, "the last price"),
     (RecoveryMutation::OwnValuesOffered, restart_of_all_nodes, 0, "symbols of another node"),
     (RecoveryMutation::JoiningNodeNotAwaited, trades_while_nodes_join, 0, "counts twice"),
     (RecoveryMutation::CompletedValueSeemsOlder, last_prices_before_the_other_folders, 167, "the saved bid"),
@@ -124,6 +123,28 @@ fn crash_during_a_drain(seed: u64) -> u64 {
         world.crash("b");
 
         assert!(repeat(&world.node("c").unwrap(), world.detection_max).await, "trades still wait");
+    })
+}
+
+/// The first trades come while the owner is cut off, and that node gets a later quote.
+fn quotes_at_the_former_owner(seed: u64) -> u64 {
+    World::run(seed, async |world| {
+        start_all(world, Storage::Folders).await;
+        let former = world.node("a").unwrap();
+        let quotes = |ts| Vec::from_iter(symbols().map(|symbol| quote(&symbol, ts))).into();
+        former.market.ingest(quotes(1)).await;
+        world.advance(500..600).await;
+
+        world.partition(&["a"]);
+        world.advance(9_000..10_000).await;
+        publish(world, "c", TRADES).await;
+        former.market.ingest(quotes(1 << 40)).await;
+
+        world.heal_all();
+        world.advance(5_000..6_000).await;
+        for symbol in symbols() {
+            assert_newest_price(&former, &symbol).await;
+        }
     })
 }
 
@@ -390,4 +411,9 @@ fn any_seed_trade_counts_once_while_nodes_join() {
 #[test]
 fn simulator_finds_each_mutation_of_recovery() {
     check_found(FOUND, RecoveryMutation::ALL);
+}
+
+#[test]
+fn any_seed_later_quote_of_the_other_side_keeps_the_last_price() {
+    try_all(quotes_at_the_former_owner);
 }

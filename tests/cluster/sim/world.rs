@@ -278,26 +278,27 @@ impl World {
         }
         // Clocks differ by up to two seconds, and some by up to two minutes.
         let skew = self.random.i64(-2_000_000..2_000_000) * if self.random.u8(..4) == 0 { 60 } else { 1 };
-        let elapsed = i64::try_from(self.shared.started.elapsed().as_micros()).unwrap();
-        let clock = Clock::of_runtime(START_US + elapsed + if self.has_exact_clocks { 0 } else { skew });
+        let clock = Clock::of_runtime(self.now_us() + if self.has_exact_clocks { 0 } else { skew });
         let mut seams = MarketSeams {
             members: members.clone(),
             peers: endpoint.clone(),
             pubsub: pubsub.clone(),
             clock: clock.clone(),
+            bars: None,
             taps: vec![Arc::new(Tap { node: id.clone(), ledger: Arc::clone(&self.shared.ledger) })],
             recorder: None,
         };
-        let series = self.bar_disks.as_ref().map(|disks| (Arc::clone(disks), NodeBars::series(&mut seams)));
+        let series = self.bar_disks.as_ref().map(|disks| (Arc::clone(disks), NodeBars::series(disks, &mut seams)));
         let config = MarketConfig { shards: 1, ..MarketConfig::default() };
         let presence = Presence::new(members.clone(), endpoint.clone(), pubsub.clone(), PresenceConfig::default());
         let ended = CancellationToken::new();
         let log = self.topic.as_ref().and_then(|topic| topic.open_log(name, &ended, &mut self.tasks));
         let market = Market::new(config, MarketSeams { recorder: log, ..seams });
-        market.set_day_rules(DayRules {
-            fields: FieldNames::default().with_signed(SignedSymbols::all()),
-            ..DayRules::default()
-        });
+        let rules = DayRules { fields: FieldNames::default().with_signed(SignedSymbols::all()), ..DayRules::default() };
+        match &series {
+            Some((_, (mid, trades))) => market.keep_days(rules, mid, trades),
+            None => market.set_day_rules(rules),
+        }
         let mut handlers = Handlers::default();
         let peers = PeerClient::new(members.clone(), endpoint.clone());
         let bars = series.map(|(disks, series)| NodeBars::new(disks, series, &market, &peers, &clock, &mut handlers));
@@ -327,6 +328,7 @@ impl World {
         }
         if let Some(storage) = self.storage {
             let disk = if storage == Storage::Shared { "shared" } else { name };
+            node.market.log_trades();
             self.shared.disks.load(disk, &node.market, storage == Storage::Shared);
             self.tasks.spawn(save(Arc::clone(&self.shared), disk.to_owned(), storage, Arc::clone(&node)));
         }
@@ -343,6 +345,11 @@ impl World {
             node.announce(MemberState::Ready);
             shared.nodes.lock().unwrap().insert(name, node);
         });
+    }
+
+    /// The time of an exact clock.
+    pub(crate) fn now_us(&self) -> i64 {
+        START_US + i64::try_from(self.shared.started.elapsed().as_micros()).unwrap()
     }
 
     /// Lets some milliseconds pass.

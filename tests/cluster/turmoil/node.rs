@@ -93,6 +93,7 @@ impl Node {
             peers: shared,
             pubsub: pubsub.clone(),
             clock: Clock::of_runtime(START_US + i64::try_from(elapsed.as_micros()).unwrap()),
+            bars: None,
             taps: Vec::new(),
             recorder: None,
         };

@@ -155,7 +155,7 @@ describe("the examples in Chromium", () => {
   test("a back end of 20 lines counts the clicks, and every page continues after a restart of the server", async () => {
     const [game, poll, board] = [other, await visitor(), await visitor()];
     await Promise.all([open(poll, "/poll"), open(board, "/board")]);
-    const file = new URL("../../../crates/node/node/page/examples/backend.mjs", import.meta.url).pathname;
+    const file = new URL("../../../crates/extensions/shared/page/src/backend.mjs", import.meta.url).pathname;
     const env = { ...process.env, TICKWIRE_URL: server.url(""), TICKWIRE_KEY: PUBLISH_KEY };
     const backend = spawn(process.execPath, [file], { env, stdio: "ignore" });
     try {

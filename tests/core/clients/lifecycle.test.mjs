@@ -95,8 +95,11 @@ for (const [fault, strike] of Object.entries(faults)) {
       await eventually(flowing, { what: "updates for all clients" });
       const back = () => [...states.values()].every(({ topic, room }) => topic.joins.length > 1 && room.joins.length > 1);
       await strike({ server, proxy, back });
+      // A repeated reset also cuts the clients that were back already, and only a newer quote shows that they have returned once more.
+      const published = feed.last;
+      const current = () => [...states.values()].every(({ topic }) => topic.of("update").some(({ bid }) => Number(bid) > published + 1));
       // A client that does not reconnect fails in its own test below.
-      await eventually(back, { within: 40_000 }).catch(() => {});
+      await eventually(() => back() && current(), { within: 40_000 }).catch(() => {});
       last = await feed.stop();
     });
     after(async () => {

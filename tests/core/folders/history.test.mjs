@@ -105,7 +105,7 @@ describe("history", { concurrency: 3 }, () => {
     await same("the mark in the archive", holes, [{ day: 648, gap: true }], [node]);
   });
 
-  test("a journal on a completely full disk is reported, and loses nothing when space returns", async (t) => {
+  test("a journal on a completely full disk is reported, acknowledges no trade, and loses nothing when space returns", async (t) => {
     const disk = await smallDisk(t, 270);
     if (!disk) return;
     const node = await startNode(t, store(disk));
@@ -115,8 +115,8 @@ describe("history", { concurrency: 3 }, () => {
     node.process.kill("SIGSTOP");
     fill(disk);
     node.process.kill("SIGCONT");
-    await publish(node, 50, 400);
-    await node.publish(...range(0, 500).map((index) => trade(`S${index}`, 0)));
+    await assert.rejects(publish(node, 50, 400), /not_committed/);
+    await assert.rejects(node.publish(...range(0, 500).map((index) => trade(`S${index}`, 0))), /not_committed/);
     await says(node, /\[-\] store: .*no space left.*\n\[-\] history: .*bars are not saved/);
     assert.ok((await readiness(node)).isReady);
     await hasFaults(node, 1, { reason: "store_behind" });

@@ -102,6 +102,8 @@ describe("saved bars", { concurrency: 2 }, () => {
       const hours = lines.filter((line) => line.includes('"trades/A m '));
       return hours.length === 50;
     }, [node]);
+    // Until its next save, the head has a second copy of them.
+    await node.publish({ symbol: "A", trade: 3000, last: closes.values().toArray().at(-1), last_size: 1, ts: FIRST + 60 * 2999 });
     await node.down();
 
     const file = `${node.data}/state/state.redb`;
@@ -163,7 +165,7 @@ describe("saved bars", { concurrency: 2 }, () => {
     await formCluster([node]);
     fill(disk);
     await until("a full store", async () => (await readiness(node)).checks.includes("[-] history"), [node]);
-    await publish(node, range(0, 5).map((day) => day * DAY));
+    await assert.rejects(publish(node, range(0, 5).map((day) => day * DAY)), /not_committed/);
     await hasDays(node, "trade", "volume", [1, 1, 1, 1, 1]);
 
     assert.equal(await node.down(), 1);

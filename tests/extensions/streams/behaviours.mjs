@@ -33,7 +33,7 @@ const ascending = (a, b) => a - b;
 /** Runs the Rust test that all clients of brokers share. */
 export async function keepsContract(broker, topic, ...options) {
   const TICKWIRE_CONTRACT = `${broker.kind} ${broker.server} ${topic} ${await broker.create(topic, ...options)}`;
-  const command = "cargo test $(tests/features) --package tickwire-connectors --lib --quiet broker_keeps_the_contract";
+  const command = "cargo test $(tests/features) --package tickwire-connectors --test contract --quiet broker_keeps_the_contract";
   const { stdout } = await run("bash", ["-c", command], { env: { ...process.env, TICKWIRE_CONTRACT } });
   assert.match(stdout, /ok\. 1 passed/);
 }

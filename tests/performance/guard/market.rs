@@ -24,7 +24,7 @@ const SETS: [&str; 1] = ["market.ring=4"];
 
 /// The thread of the bars, and the replicas: under valgrind, nearly each quote would cause one. Callgrind misses names with wildcards.
 pub(crate) const LEFT_OUT: [&str; 3] = [
-    "tickwire_market::bars::worker::inputs::apply_updates",
+    "tickwire_bars::worker::inputs::apply_updates",
     "<tickwire_market::market::Market>::replicate",
     "<tickwire_market::market::Market>::receive",
 ];

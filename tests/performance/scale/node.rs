@@ -133,6 +133,7 @@ impl Node {
             peers: endpoint,
             pubsub: pubsub.clone(),
             clock,
+            bars: None,
             taps: Vec::new(),
             recorder: None,
         };

@@ -64,7 +64,9 @@ pub fn read_file_of(path: &Path, bytes_max: u64, expected: &str) -> Result<Vec<u
 /// # Errors
 /// Those of [`read_text_file`].
 pub fn read_key_file(path: &Path) -> Result<Vec<u8>, FileError> {
-    read_text_file(path, JWKS_BYTES_MAX as u64, "a file with keys").map(String::into_bytes)
+    let text = read_text_file(path, JWKS_BYTES_MAX as u64, "a file with keys")?;
+    // For a key rotation, operators join two files, each of which may have a byte order mark.
+    Ok(text.replace('\u{feff}', "").into_bytes())
 }
 
 /// Whether an error is a fault of the machine, such as too many open files, which says nothing about the file.

@@ -10,6 +10,6 @@ pub(crate) const CAPABILITIES: [&str; 18] = [
     "batch", "books", "notices", "compact", "history", "days", "signed",
 ];
 
-fn is_last_release(peer: &NodeInfo) -> bool {
+pub(crate) fn is_last_release(peer: &NodeInfo) -> bool {
     peer.version.starts_with("0.7.")
 }

@@ -264,6 +264,10 @@ impl Peers for Cluster {
         self.local().fingerprint()
     }
 
+    fn is_last_release(&self, node: &NodeId) -> bool {
+        self.mesh.links.load().get(node).is_some_and(|link| crate::last_release::is_last_release(&link.peer))
+    }
+
     fn delay_from(&self, node: &NodeId) -> Duration {
         self.mesh.links.load().get(node).map_or(Duration::ZERO, |link| link.delay())
     }

@@ -14,6 +14,7 @@ mod active;
 #[cfg(feature = "inject")]
 mod armed;
 mod mutation;
+mod panic_message;
 
 #[cfg(feature = "inject")]
 pub use active::{ActiveMutation, mutate, mutated};
@@ -21,6 +22,7 @@ pub use active::{ActiveMutation, mutate, mutated};
 pub use armed::{Armed, MESSAGE, arm, point, silence_panics};
 
 pub use mutation::{AttractionMutation, MeshMutation, Mutation, MutationKind};
+pub use panic_message::panic_message;
 
 /// The kinds of units that can crash without affecting others.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]

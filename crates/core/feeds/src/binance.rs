@@ -174,7 +174,7 @@ struct Instrument {
 impl Instrument {
     /// Notes a trade. Returns whether earlier ones may have happened while the feed had no connection. The venue numbers its trades without gaps.
     fn note_trade(&mut self, id: Option<u64>, connection: u64) -> bool {
-        let Some((last_id, last_connection)) = self.last_trade.replace((id, connection)) else { return connection > 1 };
+        let Some((last_id, last_connection)) = self.last_trade.replace((id, connection)) else { return true };
         let is_next = id.zip(last_id).is_some_and(|(id, last_id)| id <= last_id.saturating_add(1));
         connection != last_connection && !is_next
     }

@@ -1,9 +1,10 @@
 //! Supervises feeds: starts them, restarts them after failures, and stops restarting when this does not help.
 
-use std::{any::Any, convert::Infallible, panic::AssertUnwindSafe, sync::Arc, time::Duration};
+use std::{convert::Infallible, panic::AssertUnwindSafe, sync::Arc, time::Duration};
 
 use futures_util::FutureExt;
 use parking_lot::Mutex;
+use tickwire_faults::panic_message;
 use tickwire_timing::Backoff;
 use tokio::time::Instant;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
@@ -402,12 +403,6 @@ impl Observer for ReplayObserver<'_> {
         tracing::warn!(feed = self.feed, "{problem}");
         self.state.lock().first_problem.get_or_insert_with(|| problem.clone());
     }
-}
-
-/// The text that a panic carries.
-fn panic_message(panic: &(dyn Any + Send)) -> String {
-    let text = panic.downcast_ref::<&str>().copied().or_else(|| panic.downcast_ref::<String>().map(String::as_str));
-    text.unwrap_or("no message").to_owned()
 }
 
 #[cfg(test)]

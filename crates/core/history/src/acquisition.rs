@@ -6,13 +6,18 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use futures_util::{StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
-use parking_lot::{Mutex, MutexGuard};
-use tickwire_faults::mutated;
-use tickwire_market::{
-    HistoryMutation, Market, ReadAt, RowOrigin, StoresRead, Symbol, UpdateTap as _,
-    bars::{Bars, BarsQuery, SeriesAnswer, SeriesBar, TradeBar, UnsavedBars, metrics::QUEUE_DEPTH},
+use futures_util::{
+    StreamExt as _,
+    future::{BoxFuture, join3},
+    stream::FuturesUnordered,
 };
+use parking_lot::{Mutex, MutexGuard};
+use tickwire_bars::{
+    Bars, BarsQuery, HistoryMutation, RowOrigin, SeriesAnswer, SeriesBar, StoreProgress, StoresRead, TradeBar,
+    UnsavedBars, metrics::QUEUE_DEPTH,
+};
+use tickwire_faults::mutated;
+use tickwire_market::{Market, ReadAt, Symbol, UpdateTap as _};
 use tickwire_pubsub::{
     NodeId,
     requests::{Handlers, PeerClient},
@@ -72,10 +77,10 @@ pub trait Host: Send + Sync {
 /// Brings the saved bars of a node's symbols into its memory.
 #[derive(Debug)]
 pub struct Acquisition {
-    market: Market,
-    peers: PeerClient,
-    mid: Bars,
-    trades: Bars<TradeBar>,
+    pub(crate) market: Market,
+    pub(crate) peers: PeerClient,
+    pub(crate) mid: Bars,
+    pub(crate) trades: Bars<TradeBar>,
     /// `None` on a node that saves no bars. A save locks it while it holds the bars, so never the other way round.
     unread: Option<Mutex<UnreadSymbols>>,
     view_changed: Notify,
@@ -85,6 +90,7 @@ impl Acquisition {
     /// Create it before the market has symbols. `is_saved` says whether the node has a store for bars.
     #[must_use]
     pub fn new(market: Market, peers: PeerClient, mid: Bars, trades: Bars<TradeBar>, is_saved: bool) -> Self {
+        market.fold_trades_into(&trades);
         let unread = is_saved.then(|| {
             market.acquired_symbols().take();
             Mutex::new(UnreadSymbols::new(peers.local().clone()))
@@ -109,6 +115,7 @@ impl Acquisition {
     pub fn answers_for(&self, symbol: &Symbol) -> bool {
         self.market.has_derived_state(symbol)
             && self.unread().is_none_or(|mut unread| !unread.delays_reader(symbol, Instant::now()))
+            && !self.trades.is_starting(symbol)
     }
 
     /// Whether every store has been read for a symbol.
@@ -164,7 +171,7 @@ impl Acquisition {
     }
 
     /// The bars that should be saved now. Those of a symbol wait for its own rows, unless the node stops.
-    pub fn take_unsaved<B: SeriesBar>(&self, bars: &Bars<B>, now_us: i64, extent: Extent) -> UnsavedBars {
+    pub(crate) fn take_unsaved<B: SeriesBar>(&self, bars: &Bars<B>, now_us: i64, extent: Extent) -> UnsavedBars {
         let is_store_absent = self.unread().is_some_and(|unread| unread.lacks_stores());
         let is_read = |symbol: &Symbol| extent == Extent::Last || self.may_save(symbol);
         let read_again = |symbol: &Symbol| self.market.acquired_symbols().note_again(symbol);
@@ -184,8 +191,20 @@ impl Acquisition {
         });
     }
 
-    /// Reads the stores. It returns only on a node that saves no bars.
+    /// Reads the stores and continues the bars of trades. It never returns.
     pub async fn run(&self, host: &dyn Host) {
+        let progress =
+            |symbol: &Symbol| self.unread().map_or(StoreProgress::Complete, |unread| unread.progress(symbol));
+        join3(
+            self.read_stores(host),
+            self.market.start_bars(&self.trades, progress),
+            self.market.copy_heads(&self.trades),
+        )
+        .await;
+    }
+
+    /// It returns only on a node that saves no bars.
+    async fn read_stores(&self, host: &dyn Host) {
         // An earlier call may have ended with a panic.
         self.unread().into_iter().for_each(|mut unread| unread.end_all_reads());
 
@@ -332,6 +351,7 @@ impl Acquisition {
             unread.set_damaged(symbol);
         }
         unread.set_read(node, symbol, Instant::now());
+        self.market.note_stores_read(symbol);
     }
 }
 

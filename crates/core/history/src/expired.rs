@@ -2,11 +2,8 @@
 //!
 //! No node remembers its trades any more, so repeated ones are accepted until the stores are read.
 
-use tickwire_market::{
-    Market, Symbol, UpdateTap as _,
-    bars::{BarPrice, Bars, Interval, SeriesBar},
-    saved_second,
-};
+use tickwire_bars::{BarPrice, Bars, Interval, SeriesBar, saved_second};
+use tickwire_market::{Market, Symbol, UpdateTap as _};
 
 use crate::{keys::newest_key, recent_rows::Row};
 

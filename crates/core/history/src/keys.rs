@@ -3,10 +3,8 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use tickwire_market::{
-    Symbol,
-    bars::{BarPrice, key_prefixes},
-};
+use tickwire_bars::{BarPrice, key_prefixes};
+use tickwire_market::Symbol;
 use tickwire_store::KeyRange;
 
 /// Both series.

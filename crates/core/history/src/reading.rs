@@ -4,10 +4,8 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use futures_util::{TryStreamExt as _, stream::BoxStream};
-use tickwire_market::{
-    Moment, Symbol,
-    bars::{BarPrice, BarsAnswer, BarsQuery, CompactBars, Interval, row_bars, row_keys},
-};
+use tickwire_bars::{BarPrice, BarsAnswer, BarsQuery, CompactBars, Interval, row_bars, row_keys};
+use tickwire_market::{Moment, Symbol};
 use tickwire_store::{Entry, Store, StoreError};
 
 use crate::keys::{key_range, newest_key};
@@ -88,7 +86,7 @@ async fn read_archived(
 }
 
 /// The bars in the rows of another node, and how many of these rows are unreadable.
-pub async fn decode_rows(interval: Interval, rows: Vec<Bytes>) -> (CompactBars, usize) {
+pub(crate) async fn decode_rows(interval: Interval, rows: Vec<Bytes>) -> (CompactBars, usize) {
     let count = rows.len();
     let decoded = decode(rows.iter().map(Bytes::len).sum(), move || CompactBars::from_rows(interval, rows));
     decoded.await.unwrap_or_else(|_| (CompactBars::default(), count))

@@ -3,10 +3,8 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use tickwire_market::{
-    Symbol,
-    bars::{Bars, SeriesBar, TradeBar},
-};
+use tickwire_bars::{Bars, SeriesBar, TradeBar};
+use tickwire_market::Symbol;
 use tickwire_store::{Entry, KeyRange, Store, StoreError};
 
 use crate::keys::{PRICES, key_range, newest_key, short_key};

@@ -11,11 +11,8 @@ use std::{
 
 use bytes::Bytes;
 use futures_util::TryStreamExt as _;
-use tickwire_market::{
-    Symbol,
-    bars::{Bar, BarAges, BarPrice, CompactBars, Interval, TradeBar, expired_row_keys},
-    without_expired,
-};
+use tickwire_bars::{Bar, BarAges, BarPrice, CompactBars, Interval, TradeBar, expired_row_keys, without_expired};
+use tickwire_market::Symbol;
 use tickwire_store::{Change, Entry, KeyRange, Store, StoreError, StoreStamp};
 
 use crate::keys::{is_newest_row, key_range, newest_key, newest_prefix, prefix, quiet_key, series_of};

@@ -6,11 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use tickwire_bars::{ArchivedRow, Bar, BarPrice, HistoryMutation, SavedBars, TradeBar, UnsavedBars};
 use tickwire_faults::mutated;
-use tickwire_market::{
-    ArchivedRow, HistoryMutation,
-    bars::{Bar, BarPrice, SavedBars, TradeBar, UnsavedBars},
-};
 use tickwire_store::{Change, Committed, Entry, Store, StoreError, StoreStamp};
 
 use crate::keys::{full_key, is_newest_row, series_of};
@@ -22,6 +19,8 @@ pub struct BarChanges {
     pub changes: Vec<Change>,
     /// The keys of the rows whose stored bars they may lack.
     pub unread: BTreeSet<Bytes>,
+    /// The places of the archived rows of trades among the changes.
+    archived: BTreeMap<Bytes, usize>,
 }
 
 impl BarChanges {
@@ -31,10 +30,25 @@ impl BarChanges {
 
         for SavedBars { key, position, value } in unsaved.encode() {
             let key = full_key(price, &key);
-            self.changes.push(match value {
-                Some(value) => put(entry(key, ArchivedRow { position, value })),
-                None => Change::Delete { key, stamp: StoreStamp::MAX },
-            });
+            match value {
+                Some(value) => self.add_row(price, entry(key, ArchivedRow { position, value })),
+                None => self.changes.push(Change::Delete { key, stamp: StoreStamp::MAX }),
+            }
+        }
+    }
+
+    /// A correction saves single bars of a row, so two versions of that row are united here already.
+    fn add_row(&mut self, price: BarPrice, row: Entry) {
+        if price == BarPrice::Mid || is_newest_row(&row.key) {
+            return self.changes.push(put(row));
+        }
+
+        let place = *self.archived.entry(row.key.clone()).or_insert(self.changes.len());
+        match self.changes.get(place).cloned() {
+            Some(Change::Put { key, stamp, value }) => {
+                self.changes[place] = put(unite(&Entry { key, stamp, value }, &row, Origin::Owner).unwrap_or(row));
+            }
+            _ => self.changes.push(put(row)),
         }
     }
 }

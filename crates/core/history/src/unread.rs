@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use tickwire_bars::StoreProgress;
 use tickwire_market::Symbol;
 use tickwire_pubsub::NodeId;
 use tokio::time::Instant;
@@ -255,14 +256,25 @@ impl UnreadSymbols {
         self.is_unread(symbol) || (self.lack == Lack::RecentBars && self.partial.contains(symbol))
     }
 
+    pub(crate) fn progress(&self, symbol: &Symbol) -> StoreProgress {
+        if self.lacks_own_rows(symbol) || self.is_coming(symbol) {
+            return StoreProgress::Reading;
+        }
+        if self.may_be_outdated(symbol) { StoreProgress::Partial } else { StoreProgress::Complete }
+    }
+
+    /// Whether a store that works is still to be read for a symbol.
+    fn is_coming(&self, symbol: &Symbol) -> bool {
+        self.sources.values().any(|source| !source.has_failed && source.is_required_for(symbol))
+    }
+
     pub(crate) fn set_damaged(&mut self, symbol: &Symbol) {
         self.damaged.insert(symbol.clone());
     }
 
     /// Whether a reader should wait. If so, the symbol is read next.
     pub(crate) fn delays_reader(&mut self, symbol: &Symbol, now: Instant) -> bool {
-        let is_coming = self.sources.values().any(|it| !it.has_failed && it.is_required_for(symbol));
-        is_coming && now < *self.awaited.entry(symbol.clone()).or_insert(now) + READER_WAIT
+        self.is_coming(symbol) && now < *self.awaited.entry(symbol.clone()).or_insert(now) + READER_WAIT
     }
 
     /// The same for a save.

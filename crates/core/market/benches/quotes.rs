@@ -5,10 +5,10 @@ use std::{fmt::Write as _, sync::Arc};
 
 use divan::{Bencher, black_box, counter::ItemsCount};
 use prost::Message as _;
+use tickwire_bars::{Bars, BarsConfig};
+use tickwire_calendar::Calendar;
 use tickwire_market::{
     Batch, Clock, Decimal, Market, MarketConfig, MarketSeams, Symbol, TapUpdate, UpdateTap as _,
-    bars::{Bars, BarsConfig},
-    calendar::Calendar,
     decode::{decode_csv, decode_json, decode_ndjson, decode_publish},
     statistics::StatisticsReader,
 };
@@ -89,6 +89,7 @@ fn apply(bencher: Bencher<'_, '_>) {
         peers: node,
         pubsub,
         clock: Clock::system(),
+        bars: None,
         taps: Vec::new(),
         recorder: None,
     };

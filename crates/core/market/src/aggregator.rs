@@ -15,6 +15,8 @@ use tickwire_quotes::{RecordKind, RecordOrigin};
 
 pub use self::summaries::SymbolSummary;
 pub(crate) use self::{budget::SymbolBudget, days::RefusedPrice};
+use tickwire_bars::HistoryShare;
+
 use self::{
     liveness::StatusContext,
     sweep::Sweeps,
@@ -23,7 +25,6 @@ use self::{
 use crate::{
     MarketConfig, Moment, OutOfOrder, Quote, Rejection, Symbol, TradesConfig,
     dedupe::{IdOutcome, RecentIds},
-    history_share::HistoryShare,
     ownership::Directory,
     publication::Publications,
     summary::DayRules,
@@ -35,12 +36,14 @@ mod attraction;
 pub(crate) mod books;
 mod budget;
 mod checkpoints;
+pub(crate) mod commits;
 mod computed;
 mod days;
+pub(crate) mod folding;
 mod forgotten;
+mod forks;
 mod halts;
 mod handover;
-mod heirs;
 mod liveness;
 mod notices;
 mod opening;
@@ -53,6 +56,7 @@ pub(crate) mod recovery;
 mod saved;
 mod stream;
 mod summaries;
+pub(crate) mod surveys;
 mod sweep;
 mod symbol;
 mod ticks;
@@ -105,6 +109,7 @@ pub(crate) struct Aggregator {
     trades: Ledgers,
     /// The symbols with trades in the current batch. Empty while the shard is not locked.
     traded: Vec<trades::BatchTrades>,
+    commits: commits::Commits,
     recovery: recovery::Recovery,
     ring_bytes: usize,
     ring_bytes_max: usize,
@@ -120,7 +125,7 @@ pub(crate) struct Aggregator {
     sweeps: Sweeps,
     rules: Arc<DayRules>,
     /// The price for the bars, if the last quote had no mid price.
-    single_price: Option<crate::bars::SinglePrice>,
+    single_price: Option<tickwire_bars::SinglePrice>,
     /// Empty while the shard is not locked.
     refused_prices: Vec<RefusedPrice>,
     /// Symbols that another node should own.
@@ -169,6 +174,7 @@ impl Aggregator {
             ids,
             trades: Ledgers::default(),
             traded: Vec::new(),
+            commits: commits::Commits::default(),
             recovery: recovery::Recovery::default(),
             ring_bytes: 0,
             ring_bytes_max: 0,
@@ -271,11 +277,14 @@ impl Aggregator {
         }
 
         let applied = match (record.kind(), record.origin()) {
-            (RecordKind::Quote, _) if self.has_accepted_id(slot, record) => Applied::Duplicate,
-            (RecordKind::Quote, Client | CustomCode | Copy) if self.has_accepted_number(slot, record) => {
+            (RecordKind::Quote, Client | CustomCode)
+                if self.is_repeated(slot, record) && !self.is_news(slot, record) =>
+            {
                 Applied::Duplicate
             }
+            (RecordKind::Quote, Copy) if self.is_repeated(slot, record) => Applied::Duplicate,
             (RecordKind::Quote, Client | CustomCode | Copy) => self.apply_new(slot, record, now, out)?,
+            (RecordKind::Quote, Partition) if self.has_accepted_id(slot, record) => Applied::Duplicate,
             (RecordKind::Quote, Partition) => self.apply_from_partition(slot, record, now, out)?,
             (RecordKind::Computed(terms), _) => self.apply_computed(slot, record, *terms, now, out),
             (RecordKind::Trade(terms), Client | CustomCode | Copy) => {
@@ -318,6 +327,21 @@ impl Aggregator {
             }
             _ => Ok(()),
         }
+    }
+
+    /// Whether the `id` or the `pseq` of a record has been used.
+    #[inline(always)]
+    fn is_repeated(&self, slot: u32, record: &Quote) -> bool {
+        self.has_accepted_id(slot, record) || self.has_accepted_number(slot, record)
+    }
+
+    /// Whether a quote is later than all accepted ones, and differs from the value. No retry is, so its publisher has
+    /// begun to count again.
+    #[cold]
+    fn is_news(&self, slot: u32, quote: &Quote) -> bool {
+        let value = &self.symbols[slot as usize].value;
+        let next = value.with(quote);
+        value.ts.is_some() && quote.ts() > value.ts && (next.sides, next.last) != (value.sides, value.last)
     }
 
     /// Whether a recent record of the symbol had the same `id`.

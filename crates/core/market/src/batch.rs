@@ -4,10 +4,13 @@ use futures_util::future::BoxFuture;
 
 use crate::{Rejected, Rejection};
 
+/// The code for a trade that no second node and no store has confirmed in time.
+pub const NOT_COMMITTED: &str = "not_committed";
+
 /// The result of a batch, after the owners of all its symbols have answered.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct IngestReport {
-    /// The number of accepted quotes, duplicates included. Their owners have stamped them in memory.
+    /// The number of accepted quotes, duplicates included. Their owners have stamped them, and committed the trades.
     pub accepted: u64,
     /// The number of accepted quotes that were duplicates and changed nothing.
     pub duplicates: u64,
@@ -22,6 +25,15 @@ impl IngestReport {
     #[must_use]
     pub fn is_busy(&self) -> bool {
         self.rejected.iter().any(|rejected| rejected.rejection == Rejection::Busy)
+    }
+
+    /// The report for a publisher that cannot resend. Its trades are applied, and are committed as soon as that is
+    /// possible.
+    #[must_use]
+    pub fn with_uncommitted(mut self) -> Self {
+        let uncommitted = self.rejected.extract_if(.., |rejected| rejected.rejection.code() == NOT_COMMITTED).count();
+        self.accepted += uncommitted as u64;
+        self
     }
 
     /// Adds the report on a part of the batch.

@@ -1,6 +1,7 @@
 //! The settings of the market.
 
 use std::time::Duration;
+use tickwire_quotes::OutOfOrder;
 
 use hashbrown::HashSet;
 
@@ -25,16 +26,6 @@ impl Symbols {
             Self::Listed(symbols) => symbols.contains(symbol),
         }
     }
-}
-
-/// The rule for quotes whose `ts` is older than the current value's.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum OutOfOrder {
-    /// Reject the quote.
-    #[default]
-    Reject,
-    /// Accept the quote as the new value.
-    Accept,
 }
 
 /// The limits and rules of the market.

@@ -15,11 +15,11 @@ use hashbrown::HashMap;
 use parking_lot::RwLock;
 use smol_str::format_smolstr;
 use tickwire_pubsub::Pattern;
-use tickwire_quotes::RecordOrigin;
+use tickwire_quotes::{COPY_PREFIX, RecordOrigin};
+use tickwire_timing::event_us;
 
 use crate::{
     Symbol, Tick,
-    clock::event_us,
     instruments::{Instrument, Instruments},
 };
 
@@ -40,9 +40,6 @@ tickwire_faults::mutations! {
     /// A bar of the original is shown although a late trade has just changed it.
     LateTradeShownEarly,
 }
-
-/// The beginning of the name of a copy.
-pub const COPY_PREFIX: &str = "DELAYED.";
 
 /// `market.delay` and `market.exchange_delay`. Without any rule, the prefix has no special meaning. Clones are cheap.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

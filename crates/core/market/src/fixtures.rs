@@ -42,6 +42,7 @@ pub(crate) fn lone_market(config: MarketConfig) -> (Market, PubSub, Clock) {
         peers: node,
         pubsub: pubsub.clone(),
         clock: clock.clone(),
+        bars: None,
         taps: Vec::new(),
         recorder: None,
     };

@@ -1,4 +1,4 @@
-//! The market: it accepts quotes and publishes stamped updates and bars.
+//! The market: it accepts quotes and publishes stamped updates.
 //!
 //! Start with [`Quote`], the input of a publisher, and [`Market`], which accepts quotes, stamps and publishes them, and answers joins.
 //!
@@ -8,25 +8,19 @@
 
 mod acquired;
 mod aggregator;
-pub mod bars;
 mod batch;
 mod books;
-pub mod calendar;
 mod caveats;
-mod clock;
 mod config;
 mod dedupe;
 mod delays;
 #[cfg(test)]
 mod fixtures;
 mod halt;
-mod history_share;
 mod instruments;
 mod market;
 pub mod metrics;
 mod ownership;
-mod packed_rows;
-mod panic_message;
 mod partitions;
 mod publication;
 mod recency;
@@ -34,14 +28,12 @@ mod shard;
 mod snapshot;
 pub mod statistics;
 mod summary;
-mod tap;
 #[cfg(feature = "testing")]
 pub mod testing;
 mod tick;
 mod trades;
 mod update_ring;
 mod value;
-mod varint;
 mod wire;
 
 pub use acquired::{AcquiredSymbols, ReadAt};
@@ -49,33 +41,20 @@ pub use aggregator::{
     SymbolSummary,
     recovery::{RecoveryMutation, STORE_NOT_OPEN},
 };
-#[cfg(feature = "testing")]
-pub use bars::worker::stepped::stepped_bars;
-pub use bars::{
-    acquiring::{HistoryMutation, RowOrigin, StoresRead, saved_second},
-    age::without_expired,
-    imported::{BarImport, ImportCounts, ImportLevel, ImportMutation, ImportedRow, ImportedSeries, RecentImports},
-    prices::BuiltSeries,
-    row_union::ArchivedRow,
-    shortage::{BarsMemory, Shortage, is_overflow_full},
-};
-pub use batch::{Answer, IngestReport};
+pub use batch::{Answer, IngestReport, NOT_COMMITTED};
 pub use books::{
     BookMutation,
     follower::BookFollower,
     reading::{BookAnswer, BookQuery, BookReading, StaleReason},
 };
-pub use calendar::dates::{first_bar_of_day, parse_day, start_of_day};
-pub use clock::{Clock, Moment};
-pub use config::{MarketConfig, OutOfOrder, Symbols};
+pub use config::{MarketConfig, Symbols};
 pub use delays::{
-    COPY_PREFIX, CopyMutation, Delays,
+    CopyMutation, Delays,
     closed_bars::{ClosedBars, OpenBar, Progress, SeriesProgress},
     names_copies,
     notes::{NoteReader, Noted},
 };
 pub use halt::{Halt, HaltMutation, add_halt, status_json, wire::halt_from_wire};
-pub use history_share::HistoryShare;
 pub use instruments::{
     Contract, Expiry, ExpiryError, Instrument, InstrumentColumns, Instruments, InstrumentsError, InstrumentsFile,
     Right, SplitRatio, Splits,
@@ -87,7 +66,7 @@ pub use market::{
     saved_at, saved_to_json,
     snapshot_window::StormMutation,
     summaries::ChangeInterest,
-    trade_log::UnloggedTrades,
+    trade_log::{LoggedTrades, UnloggedTrades},
 };
 pub use ownership::{AttractionConfig, HomeMutation, OwnerMutation, TakeoverMutation};
 pub use partitions::{PartitionMutation, is_overtaken};
@@ -97,21 +76,21 @@ pub use statistics::{
     day::{TradingDay, TradingDays},
     session::{SessionState, end_of_bar},
 };
-pub use summary::{DayRules, SummaryMutation, due::DueSummaries};
-pub use tap::{BarsTap, TapTrade, TapTrades, TapUpdate, TradeChange, UpdateTap};
+pub use summary::{DayRules, SummaryMutation};
 pub use tick::{Tick, TickKind, TickRecorder, TradeTick};
 pub use tickwire_quotes::{
     Auction, BarBody, BarCalendar, BarRow, BarTimes, Batch, BodyNotes, Book, BookBudget, BookFields, BookKind,
-    BookRecord, BooksConfig, CUSTOM_CODE_PREFIX, ComputedKind, ComputedTerms, DELAY_MIN, DayFigure, Decimal,
-    DecimalError, Field, FieldNames, FileOptions, InputAge, LastTrade, Level, NamedFields, Notice, PriceRange,
-    PriceStep, PublisherMark, Quote, QuoteFields, Recency, RecordOrigin, Rejected, Rejection, Sides, SignedSymbols,
-    Source, Symbol, SymbolError, TICKER_PREFIX, TableBar, TimeUnit, TradeAction, TradeEffect, TradeSide, TradeTerms,
-    TradingStatus, ViewShape, add_delay, copy_publisher, decode, decode_body, decode_file, decode_signed_publish,
-    describe_file, parse_ts, parse_whole, partition_publisher, read_bar_body, rename_reserved_publishers, table, text,
-    unix_us_of, write_integer,
+    BookRecord, BooksConfig, COPY_PREFIX, CUSTOM_CODE_PREFIX, ComputedKind, ComputedTerms, DELAY_MIN, DayFigure,
+    Decimal, DecimalError, Field, FieldNames, FileOptions, InputAge, LastTrade, Level, NamedFields, Notice, OutOfOrder,
+    PriceRange, PriceStep, PublisherMark, Quote, QuoteFields, Recency, RecordOrigin, Rejected, Rejection, Sides,
+    SignedSymbols, Source, Symbol, SymbolError, TICKER_PREFIX, TableBar, TapTrade, TapTrades, TapUpdate, TimeUnit,
+    TradeAction, TradeChange, TradeEffect, TradeSide, TradeTerms, TradingStatus, UpdateTap, ViewShape, add_delay,
+    copy_publisher, decode, decode_body, decode_file, decode_signed_publish, describe_file, parse_ts, parse_whole,
+    partition_publisher, read_bar_body, rename_reserved_publishers, table, text, unix_us_of, write_integer,
 };
+pub use tickwire_timing::{Clock, Moment};
 pub use trades::{
-    TRADES_EVENT, TRADES_PER_MESSAGE, TRADES_PREFIX, TradeMutation, TradePage, TradesConfig,
+    TRADES_EVENT, TRADES_PER_MESSAGE, TRADES_PREFIX, TradePage, TradesConfig,
     prices::{trade_batch_prices, trade_batch_topic},
     range::{TradeRange, TradeRangeQuery},
     symbol_of_internal_topic,

@@ -3,12 +3,16 @@
 mod attraction;
 pub(crate) mod books;
 mod cluster;
+mod commits;
 pub(crate) mod copies;
 mod derived;
 mod first_claims;
+mod folding;
 mod forgotten;
+mod forks;
 mod forward;
 pub(crate) mod halts;
+mod last_release;
 pub(crate) mod listing;
 mod maintenance;
 mod partitions;
@@ -22,7 +26,6 @@ pub(crate) mod snapshot_window;
 pub(crate) mod summaries;
 mod takeover;
 pub(crate) mod trade_log;
-mod trade_overlaps;
 mod trade_readers;
 mod trades;
 #[cfg(feature = "testing")]
@@ -36,12 +39,14 @@ use std::{
 };
 
 use futures_util::future::join_all;
+use tickwire_bars::BarSeries;
 use tickwire_pubsub::{EpochClock, HeldWakeups, Members, Peers, PubSub, ShardBatches};
 use tickwire_quotes::{BatchParts, Indexed, RecordOrigin};
 
 use self::{
     attraction::Attraction,
     cluster::PeerState,
+    commits::Commits,
     first_claims::ReadyWait,
     forgotten::Removals,
     forward::Forwarding,
@@ -83,6 +88,8 @@ pub struct MarketSeams {
     pub pubsub: PubSub,
     /// The clock.
     pub clock: Clock,
+    /// The bars of the symbols that this node owns. An edge node has none.
+    pub bars: Option<BarSeries>,
     /// Receive every update that this node stamps.
     pub taps: Vec<Arc<dyn UpdateTap>>,
     /// Receives each accepted quote and trade, for the tick log.
@@ -158,6 +165,7 @@ struct Inner {
     budget: Arc<SymbolBudget>,
     publisher: ShardPublisher,
     forwarding: Forwarding,
+    commits: Commits,
     attraction: Attraction,
     peer_state: PeerState,
     ready_wait: ReadyWait,
@@ -179,11 +187,11 @@ impl Market {
     /// Creates an empty market.
     #[must_use]
     pub fn new(config: MarketConfig, seams: MarketSeams) -> Self {
-        let MarketSeams { members, peers, pubsub, clock, taps, recorder } = seams;
+        let MarketSeams { members, peers, pubsub, clock, bars, taps, recorder } = seams;
         let config = Arc::new(config);
         let budget = Arc::new(SymbolBudget::new(config.symbols_max));
         let epochs = Arc::new(EpochClock::new(members.local()));
-        let publisher = ShardPublisher::new(pubsub, peers, clock, Arc::clone(&epochs), taps, recorder);
+        let publisher = ShardPublisher::new(pubsub, peers, clock, Arc::clone(&epochs), bars, taps, recorder);
         let now = publisher.clock.now();
         let shard = |_| {
             let epoch = open_epoch(&publisher, now);
@@ -201,6 +209,7 @@ impl Market {
             budget,
             publisher,
             forwarding,
+            commits: Commits::default(),
             attraction: Attraction::default(),
             peer_state,
             ready_wait,
@@ -219,7 +228,7 @@ impl Market {
     }
 
     /// Accepts quotes. This node applies the quotes of its own symbols and forwards the others to their owners. Returns the result of each
-    /// quote.
+    /// quote. A trade is accepted only when it can survive a crash.
     ///
     /// If the future is dropped, quotes that were already sent to their owners are still applied. Quotes that an owner refuses because the
     /// symbol has moved are then not sent again.
@@ -259,7 +268,7 @@ impl Market {
 
     /// With `awaits_bars`, the answer waits until the bars have tried to take very late trades.
     fn offer_parts(&self, parts: BatchParts, awaits_bars: bool) -> Answer<IngestReport> {
-        let BatchParts { mut quotes, mut rejected, publisher, notices, .. } = parts;
+        let BatchParts { mut quotes, mut rejected, publisher, notices, is_never_resent } = parts;
         if !self.0.members.is_lone() {
             self.0.attraction.count(quotes.len());
         } else if self.upstream().is_some() {
@@ -280,10 +289,18 @@ impl Market {
         let (quotes, mut asked) = self.hold_back(quotes);
         let origin = self.origin_of(publisher.as_deref());
         let is_late = || self.0.forwarding.owner_changes() != owner_changes;
-        let Outcome { report: own, remote, ahead, late, receipts, .. } = self.ingest_unless(&quotes, origin, &is_late);
-        report.add(own);
-        if awaits_bars && !receipts.is_empty() {
-            asked.push(self.with_receipts(IngestReport::default(), receipts));
+        let Outcome { report: own, remote, ahead, late, mut pending, .. } =
+            self.ingest_unless(&quotes, origin, &is_late);
+        if !awaits_bars {
+            pending.receipts.clear();
+        }
+        if is_never_resent {
+            pending.uncommitted.clear();
+        }
+        if pending.is_empty() {
+            report.add(own);
+        } else {
+            asked.push(self.when_settled(own, pending));
         }
         if !late.is_empty() {
             asked.extend(self.hold_back_late(late.iter().map(|&position| quotes[position as usize].clone()).collect()));
@@ -321,7 +338,7 @@ impl Market {
         drop(wakeups);
         let IngestReport { accepted, duplicates, without_bar, rejected } = &outcome.report;
         metrics::ingested(&self.0.counters, accepted - duplicates - outcome.notices, *duplicates);
-        metrics::without_bar(*without_bar);
+        tickwire_bars::metrics::without_bar(*without_bar);
         count_rejected(rejected);
         outcome
     }

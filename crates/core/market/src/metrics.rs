@@ -2,7 +2,7 @@
 
 use std::{sync::OnceLock, time::Duration};
 
-use metrics::{Counter, Unit, counter, describe_counter, describe_gauge, gauge};
+use metrics::{Counter, Unit, counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram};
 
 use crate::{Rejected, Resume};
 
@@ -12,8 +12,6 @@ pub const QUOTES_INGESTED: &str = "tickwire_quotes_ingested_total";
 pub const QUOTES_REJECTED: &str = "tickwire_quotes_rejected_total";
 /// Duplicate quotes.
 pub const QUOTES_DUPLICATE: &str = "tickwire_quotes_duplicate_total";
-/// Accepted quotes and trades that are in no bar.
-pub(crate) const QUOTES_WITHOUT_BAR: &str = "tickwire_quotes_without_bar_total";
 /// Quotes whose time is more than a second ahead of the node that accepted them, by `publisher`.
 pub const QUOTES_AHEAD: &str = "tickwire_quotes_ahead_total";
 /// Quotes that were forwarded to the owners of their symbols.
@@ -56,6 +54,7 @@ const SNAPSHOTS_PENDING: &str = "tickwire_snapshots_pending";
 
 /// Trades, corrections and cancellations that this node accepted as the owner of their symbols.
 pub const TRADES_ACCEPTED: &str = "tickwire_trades_accepted_total";
+const TRADES_COMMIT: &str = "tickwire_trades_commit_seconds";
 /// The size of the remembered trades, and of the trades that are kept for readers.
 pub const TRADES_BYTES: &str = "tickwire_trades_bytes";
 /// Trades that were forgotten early because of the limit of their memory.
@@ -79,7 +78,6 @@ pub fn describe() {
     describe_counter!(QUOTES_INGESTED, Unit::Count, "Quotes stamped by this node");
     describe_counter!(QUOTES_REJECTED, Unit::Count, "Rejected quotes by reason");
     describe_counter!(QUOTES_DUPLICATE, Unit::Count, "Duplicate quotes, which changed nothing");
-    describe_counter!(QUOTES_WITHOUT_BAR, Unit::Count, "Accepted quotes and trades that are in no bar");
     describe_counter!(QUOTES_AHEAD, Unit::Count, "Quotes whose time is ahead of this node's clock, by publisher");
     describe_counter!(QUOTES_FORWARDED, Unit::Count, "Quotes forwarded to the owners of their symbols");
     describe_gauge!(BOOKS, Unit::Count, "Order books that this node owns, by status");
@@ -112,14 +110,22 @@ pub fn describe() {
         "Size of the trades in the deduplication window and of the trades for readers"
     );
     describe_counter!(TRADES_EVICTED, Unit::Count, "Trades evicted early because of trades.memory");
-    describe_counter!(TRADES_UNLOGGED, Unit::Count, "Trades that arrived too fast for a single node to save them");
+    describe_histogram!(
+        TRADES_COMMIT,
+        Unit::Seconds,
+        "How long a batch has waited until its trades could survive a crash"
+    );
+    describe_counter!(
+        TRADES_UNLOGGED,
+        Unit::Count,
+        "Trades that were forgotten before a second node or the store had them"
+    );
     describe_counter!(TRADES_SKIPPED, Unit::Count, "Trades of which the clients of this node only got the number");
     describe_counter!(TRADES_OVERLAPS, Unit::Count, "Symbols with trades on both sides of a split, by outcome");
     // These counters exist from the start, so that alerts can see their first increase.
     for name in [
         QUOTES_INGESTED,
         QUOTES_DUPLICATE,
-        QUOTES_WITHOUT_BAR,
         QUOTES_FORWARDED,
         SHARD_RESTARTS,
         TAKEOVERS,
@@ -149,13 +155,6 @@ pub(crate) fn ingested(handles: &Handles, stamped: u64, duplicates: u64) {
     }
     if duplicates > 0 {
         counter!(QUOTES_DUPLICATE).increment(duplicates);
-    }
-}
-
-#[inline]
-pub(crate) fn without_bar(count: u64) {
-    if count > 0 {
-        counter!(QUOTES_WITHOUT_BAR).increment(count);
     }
 }
 
@@ -246,6 +245,10 @@ pub(crate) fn symbols(symbols: usize, live: usize, unreachable: usize, ring_byte
 
 pub(crate) fn trades_accepted(trades: usize) {
     counter!(TRADES_ACCEPTED).increment(trades as u64);
+}
+
+pub(crate) fn committed(waited: Duration) {
+    histogram!(TRADES_COMMIT).record(waited);
 }
 
 pub(crate) fn trade_bytes(bytes: usize) {

@@ -11,24 +11,23 @@ use std::{
 };
 
 use parking_lot::{Mutex, MutexGuard};
-use tickwire_faults::{Unit, point};
+use tickwire_bars::BarSeries;
+use tickwire_bars::{BarPrice, Receipt};
+use tickwire_faults::{Unit, panic_message, point};
 use tickwire_pubsub::{
     Broadcast, Checkpoint, CrashBudget, EpochClock, Lane, NodeId, Part, Payload, Peers, PubSub, Role, SendError, Stamp,
     Topic,
 };
 use tickwire_quotes::Indexed;
+use tickwire_timing::clock_lead;
 use tokio::sync::Notify;
 
 use crate::{
     Clock, IngestReport, Moment, Rejection, Symbol, TapUpdate, TickRecorder, UpdateTap,
-    aggregator::{Aggregator, Applied, RefusedPrice},
-    bars::{BarPrice, Receipt},
-    clock::clock_lead,
+    aggregator::{Aggregator, Applied, RefusedPrice, commits::Awaited},
     metrics,
     ownership::{ArrivalNotes, ClaimMessage, Hint, Origin, wire::encode_claims},
-    panic_message::panic_message,
     publication::{Publications, message},
-    tap::BarsTap,
 };
 
 /// The most shard crashes in ten minutes before the node stops accepting new clients. After each crash, the clients of all symbols of the
@@ -41,6 +40,7 @@ pub(crate) struct ShardPublisher {
     pub(crate) clock: Clock,
     pub(crate) epochs: Arc<EpochClock>,
     pub(crate) peers: Arc<dyn Peers>,
+    pub(crate) bars: Option<BarSeries>,
     pub(crate) taps: Vec<Arc<dyn UpdateTap>>,
     pub(crate) recorder: Option<Arc<dyn TickRecorder>>,
     pub(crate) crashes: CrashBudget,
@@ -54,11 +54,12 @@ impl ShardPublisher {
         peers: Arc<dyn Peers>,
         clock: Clock,
         epochs: Arc<EpochClock>,
+        bars: Option<BarSeries>,
         taps: Vec<Arc<dyn UpdateTap>>,
         recorder: Option<Arc<dyn TickRecorder>>,
     ) -> Self {
         let crashes = CrashBudget::new(CRASHES_MAX);
-        Self { pubsub, peers, clock, epochs, taps, recorder, crashes, announced: Notify::new() }
+        Self { pubsub, peers, clock, epochs, bars, taps, recorder, crashes, announced: Notify::new() }
     }
 
     /// Builds a message for the topic of a symbol.
@@ -114,22 +115,47 @@ impl ShardPublisher {
     #[cold]
     fn mark_refused(&self, refused: &[RefusedPrice]) {
         for &RefusedPrice { ref symbol, series, ts, may_be_first } in refused {
-            self.with_each_tap(|tap| match (tap.as_bars(), series) {
-                (Some(BarsTap::Mid(bars)), BarPrice::Mid) => bars.queue_refusal(symbol, ts, may_be_first),
-                (Some(BarsTap::Trade(bars)), BarPrice::Trade) => bars.queue_refusal(symbol, ts, may_be_first),
-                _ => {}
+            self.with_bars(|bars| match series {
+                BarPrice::Mid => bars.mid.queue_refusal(symbol, ts, may_be_first),
+                BarPrice::Trade => bars.trades.queue_refusal(symbol, ts, may_be_first),
             });
         }
     }
 
-    pub(crate) fn with_each_tap(&self, mut offer: impl FnMut(&dyn UpdateTap)) {
-        // The updates are already published, so a tap that crashes does not stop the quotes.
-        for tap in &self.taps {
-            if let Err(panic) = catch_unwind(AssertUnwindSafe(|| offer(&**tap)))
-                && self.crashes.crashed(std::time::Instant::now())
-            {
-                tracing::error!(panic = panic_message(&*panic), "a tap panicked while it took updates");
+    fn offer_updates_by_trades(&self, updates: &[TapUpdate], quotes: &[Indexed], positions: &[u32]) {
+        self.with_each_tap(|tap| {
+            if !updates.is_empty() && !tap.skips_updates_by_trades() {
+                offer_with_causes(tap, updates, quotes, positions);
             }
+        });
+    }
+
+    /// The bars and the taps, whose states follow their symbols in the same way.
+    pub(crate) fn bars_and_taps(&self) -> impl Iterator<Item = &dyn UpdateTap> {
+        let bars = self.bars.iter().flat_map(|bars| [&bars.mid as &dyn UpdateTap, &bars.trades]);
+        bars.chain(self.taps.iter().map(|tap| &**tap))
+    }
+
+    fn is_tapped(&self) -> bool {
+        self.bars.is_some() || !self.taps.is_empty()
+    }
+
+    fn with_bars(&self, offer: impl FnOnce(&BarSeries)) {
+        if let Some(bars) = &self.bars {
+            self.isolate(|| offer(bars));
+        }
+    }
+
+    pub(crate) fn with_each_tap(&self, mut offer: impl FnMut(&dyn UpdateTap)) {
+        self.taps.iter().for_each(|tap| self.isolate(|| offer(&**tap)));
+    }
+
+    /// The updates are already published, so a tap that crashes does not stop the quotes.
+    pub(crate) fn isolate(&self, offer: impl FnOnce()) {
+        if let Err(panic) = catch_unwind(AssertUnwindSafe(offer))
+            && self.crashes.crashed(std::time::Instant::now())
+        {
+            tracing::error!(panic = panic_message(&*panic), "a tap panicked while it took updates");
         }
     }
 }
@@ -167,7 +193,30 @@ pub(crate) struct Outcome {
     pub(crate) duplicates: Vec<u32>,
     /// The number of notices among the accepted records.
     pub(crate) notices: u64,
+    pub(crate) pending: Pending,
+}
+
+/// What the publisher of a batch must wait for after its records are applied.
+#[derive(Debug, Default)]
+pub(crate) struct Pending {
+    pub(crate) uncommitted: Vec<Uncommitted>,
     pub(crate) receipts: Vec<Receipt>,
+}
+
+impl Pending {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.uncommitted.is_empty() && self.receipts.is_empty()
+    }
+}
+
+/// A trade that is applied, and could not survive a crash yet.
+#[derive(Debug)]
+pub(crate) struct Uncommitted {
+    /// Its index in the batch.
+    pub(crate) index: u32,
+    pub(crate) symbol: Symbol,
+    pub(crate) awaited: Awaited,
+    pub(crate) is_duplicate: bool,
 }
 
 /// How the quotes of a batch have reached this node, if symbols may move to where their quotes arrive.
@@ -214,7 +263,15 @@ impl Shard {
             publications.list.truncate(Checkpoint::default());
             publisher.reopen(&mut aggregator, now, &panic_message(&**panic), &mut publications);
         }
+
+        // The trades of another history are submitted like a batch.
+        let by_trades =
+            aggregator.has_traded().then(|| publisher.stamp_traded(&mut aggregator, now, &mut publications));
         let claimed = Self::publish(&mut aggregator, publications, publisher, now);
+        if let Some(updates) = by_trades {
+            publisher.finish_traded(&mut aggregator, now, &mut Outcome::default());
+            publisher.offer_updates_by_trades(&updates, &[], &[]);
+        }
         drop(aggregator);
         publisher.announce(&claimed, now);
         done.ok()
@@ -257,9 +314,10 @@ impl Shard {
         outcome: &mut Outcome,
     ) {
         let report = &mut outcome.report;
-        let mut tap_updates = Vec::with_capacity(if publisher.taps.is_empty() { 0 } else { positions.len() });
+        let mut tap_updates = Vec::with_capacity(if publisher.is_tapped() { positions.len() } else { 0 });
         let mut sides_of_trades = Vec::new();
         let mut bar_prices = Vec::new();
+        let mut is_busy = None;
         let mut ticks = publisher.recorder.as_ref().map(|_| Vec::with_capacity(positions.len()));
         let mut aggregator = self.0.lock();
         if is_late() {
@@ -277,11 +335,23 @@ impl Shard {
             {
                 outcome.ahead.push((position, lead));
             }
+            let is_trade = quote.trade().is_some();
+            // The answer holds for the whole batch, or a cancellation could overtake its trade.
+            if is_trade && slot.is_some() && *is_busy.get_or_insert_with(|| publisher.are_trade_bars_busy()) {
+                report.reject(*index, Rejection::Busy);
+                continue;
+            }
+
             let whole = publications.list.checkpoint();
             let applied = catch_unwind(AssertUnwindSafe(|| {
                 point(Unit::Shard, || quote.symbol());
                 aggregator.apply_to(slot, quote, now, &mut publications)
             }));
+            if is_trade && let Some(awaited) = aggregator.take_awaited() {
+                let is_duplicate = matches!(applied, Ok(Ok(Applied::Duplicate)));
+                let uncommitted = Uncommitted { index: *index, symbol: quote.symbol().clone(), awaited, is_duplicate };
+                outcome.pending.uncommitted.extend(applied.is_ok().then_some(uncommitted));
+            }
             if let (Some(ticks), Ok(applied)) = (&mut ticks, &applied) {
                 aggregator.add_ticks(quote, applied.as_ref(), now, ticks);
             }
@@ -299,13 +369,13 @@ impl Shard {
                         Some(Hint::Unchanged) => outcome.arrivals.unchanged += 1,
                         Some(Hint::None) | None => {}
                     }
-                    if !publisher.taps.is_empty() && !matches!(applied, Applied::Traded(_) | Applied::Booked(_)) {
+                    if publisher.is_tapped() && !matches!(applied, Applied::Traded(_) | Applied::Booked(_)) {
                         let single_price = aggregator.take_single_price();
                         if single_price.is_some() || matches!(applied, Applied::StampedWithoutBar(_)) {
                             bar_prices.push((tap_updates.len(), single_price));
                         }
                         if matches!(applied, Applied::StampedWithoutBar(_)) {
-                            metrics::without_bar(1);
+                            tickwire_bars::metrics::without_bar(1);
                         }
                         if quote.trade().is_some() {
                             sides_of_trades.push(tap_updates.len());
@@ -347,22 +417,17 @@ impl Shard {
             recorder.record(ticks);
         }
         if !tap_updates.is_empty() {
-            publisher.with_each_tap(|tap| match tap.as_bars() {
-                Some(BarsTap::Mid(bars)) => {
-                    report.without_bar +=
-                        bars.queue_counted(&tap_updates, &bar_prices, &sides_of_trades, aggregator.out_of_order());
-                }
-                Some(BarsTap::Trade(_)) => {}
-                None => offer_with_causes(tap, &tap_updates, quotes, positions),
+            publisher.with_bars(|bars| {
+                report.without_bar +=
+                    bars.mid.queue_counted(&tap_updates, &bar_prices, &sides_of_trades, aggregator.out_of_order());
             });
+            publisher.with_each_tap(|tap| offer_with_causes(tap, &tap_updates, quotes, positions));
         }
         if let Some(updates) = by_trades {
             publisher.finish_traded(&mut aggregator, now, outcome);
-            publisher.with_each_tap(|tap| {
-                if !updates.is_empty() && !tap.skips_updates_by_trades() {
-                    offer_with_causes(tap, &updates, quotes, positions);
-                }
-            });
+            publisher.offer_updates_by_trades(&updates, quotes, positions);
+        } else if !outcome.pending.uncommitted.is_empty() {
+            aggregator.wake_keepers();
         }
         if outcome.notices > 0 {
             publisher.mark_refused(&aggregator.take_refused_prices());

@@ -1,6 +1,5 @@
 //! The statistics of a symbol over the last 24 hours and over its trading day, merged from its bars.
 
-mod activity;
 pub(crate) mod day;
 mod reader;
 pub(crate) mod session;
@@ -11,14 +10,15 @@ mod wire;
 use std::cmp::Ordering;
 
 pub use self::{
-    activity::Activity,
     reader::StatisticsReader,
     wire::{
         decode_active_statistics, decode_statistics, decode_traded, encode_active_statistics, encode_statistics,
         encode_traded,
     },
 };
-use crate::{Decimal, bars::Bar};
+use tickwire_bars::Bar;
+
+use crate::Decimal;
 
 /// Open, high, low and close of the mid price over the last 24 hours.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -5,7 +5,6 @@
 //! belongs to the price beside it. What a summary cannot know by itself, it [takes from the daily bars](from_bars).
 
 mod checkpoint;
-pub(crate) mod due;
 mod fields;
 pub(crate) mod from_bars;
 mod merge;
@@ -25,17 +24,16 @@ pub(crate) use self::{
     fields::StatedAt,
     series::{Addition, Remembered, TradePart},
 };
+use tickwire_bars::{BarPrice, BarPrices, Interval, TradeTotals};
+use tickwire_calendar::{Calendar, MarketHours};
+
 use self::{
     checkpoint::DelayMark,
     fields::FieldValues,
     series::Series,
     stated::{Figure, StatedDays},
 };
-use crate::{
-    Decimal, Sides,
-    bars::{BarPrice, BarPrices, Interval},
-    calendar::{Calendar, MarketHours},
-};
+use crate::{Decimal, Sides};
 
 tickwire_faults::mutations! {
     /// A deliberate bug in how a summary travels between nodes. The simulator must find each of them.
@@ -48,6 +46,8 @@ tickwire_faults::mutations! {
     /// A handover leaves the summary behind.
     SummaryNotHandedOver,
 }
+
+const BOTH_SERIES: [BarPrice; 2] = [BarPrice::Mid, BarPrice::Trade];
 
 const DAY_US: i64 = Interval::Day.micros();
 
@@ -195,7 +195,9 @@ impl Summary {
 
         let Some(until_us) = self.interrupted_us.take() else { return };
         let has_begun_since = hours.map_or(new.day >= until_us, |hours| hours.has_begun_after(until_us, new.ts));
-        for series in [BarPrice::Mid, BarPrice::Trade] {
+        // Trades are committed, so an interruption concerns them only if some were found to be lost.
+        let lacks_trades = self.traded.as_ref().and_then(|series| series.current.as_ref()?.gap_us) >= Some(until_us);
+        for &series in if lacks_trades { &BOTH_SERIES } else { self.uncommitted_series() } {
             let current = self.series(series).and_then(|series| series.current.as_ref()).map(|day| day.start);
             if let Some(day) = current.filter(|day| until_us < end_of_day(*day, hours)) {
                 self.note_missing(series, day, i64::MAX, new.accepted_us);
@@ -227,12 +229,58 @@ impl Summary {
         self.interrupted_us = Some(now_us);
     }
 
-    /// Notes that accepted records may be lost. `is_active` says that the symbol has just had some, even if their day
-    /// is over by the clock.
+    /// Notes that accepted quotes may be lost. `is_active` says that the symbol has just had some, even if their day is
+    /// over by the clock.
     pub(crate) fn note_loss(&mut self, is_active: bool, hours: Option<&MarketHours>, now_us: i64) {
+        self.note_loss_in(self.uncommitted_series(), is_active, hours, now_us);
+    }
+
+    /// The same for acknowledged trades.
+    pub(crate) fn note_lost_trades(&mut self, is_active: bool, hours: Option<&MarketHours>, now_us: i64) {
+        self.note_loss_in(&[BarPrice::Trade], is_active, hours, now_us);
+    }
+
+    fn note_loss_in(&mut self, all: &[BarPrice], is_active: bool, hours: Option<&MarketHours>, now_us: i64) {
         let Some(day) = self.newest_day().filter(|day| is_active || now_us < end_of_day(*day, hours)) else { return };
-        for series in [BarPrice::Mid, BarPrice::Trade] {
-            self.note_missing(series, day, i64::MAX, now_us);
+        for series in all {
+            self.note_missing(*series, day, i64::MAX, now_us);
+        }
+    }
+
+    /// The series that quotes change. Without trades, their last prices count in the second one.
+    fn uncommitted_series(&self) -> &'static [BarPrice] {
+        let are_all_cancelled = self.traded.as_ref().is_some_and(|series| series.current.is_none());
+        if self.has_volume() || are_all_cancelled { &[BarPrice::Mid] } else { &BOTH_SERIES }
+    }
+
+    /// Whether the second series has trades, and not only the last prices of quotes.
+    pub(crate) fn has_volume(&self) -> bool {
+        self.traded_day().is_some()
+    }
+
+    /// The newest day with trades, and their sums.
+    fn traded_day(&self) -> Option<(i64, &TradeTotals)> {
+        let day = self.traded.as_ref()?.current.as_ref()?;
+        Some((day.start, day.totals.as_deref()?))
+    }
+
+    pub(crate) fn drop_trades(&mut self) {
+        if self.has_volume() {
+            self.traded = None;
+        }
+    }
+
+    /// Removes the note of an interruption, and returns its time.
+    pub(crate) fn take_interruption(&mut self) -> Option<i64> {
+        self.interrupted_us.take()
+    }
+
+    /// Takes the series of trades from the summary that belongs to a ledger.
+    pub(crate) fn take_trades_of(&mut self, other: Self) {
+        if self.traded_day() != other.traded_day() {
+            self.awaits_bars |= other.awaits_bars;
+            self.traded = other.traded;
+            self.version += 1;
         }
     }
 

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use tickwire_quotes::BatchParts;
 
 use crate::{
-    Moment, bars,
+    Moment,
     ownership::wire::{Message, decode_message, encode_claims, encode_forgotten, encode_ready_seen, encode_replicas},
     trades::wire::{decode_pages, encode_pages, encode_queries},
     wire::{self, Request, SnapshotResponse},
@@ -49,7 +49,7 @@ pub fn mesh_messages(bytes: &Bytes) -> Vec<(String, String)> {
         let again = decode_pages(encode_pages(&pages));
         (format!("{pages:?}"), again.map_or_else(|error| error.to_string(), |again| format!("{again:?}")))
     });
-    let bars = bars::wire::read_twice(bytes);
+    let bars = tickwire_bars::read_twice(bytes);
     request.into_iter().chain(reports).chain(snapshot).chain(message).chain(pages).chain(bars).collect()
 }
 
@@ -67,6 +67,10 @@ fn show_request(bytes: Bytes, now: Moment) -> Option<(String, Option<Bytes>)> {
         Request::Snapshot { symbol, resumption } => {
             (format!("{symbol} {resumption:?}"), Some(wire::encode_snapshot_request(&symbol, resumption.as_ref())))
         }
+        Request::Append(appends) => (format!("{appends:?}"), Some(wire::encode_appends(&appends, now))),
+        Request::Survey(queries) => (format!("{queries:?}"), Some(wire::encode_survey(&queries, now))),
+        Request::Forks(forks) => (format!("{forks:?}"), Some(wire::encode_forks(&forks))),
+        Request::Flush => ("flush".to_owned(), Some(wire::encode_flush())),
         Request::Handover(symbols) => (format!("{symbols:?}"), Some(wire::encode_handover(&symbols, now))),
         Request::Derived(symbols) => (format!("{symbols:?}"), Some(wire::encode_derived(symbols))),
         Request::Trades(queries) => (format!("{queries:?}"), Some(encode_queries(&queries))),

@@ -1,5 +1,7 @@
 //! Requests and responses between the markets of two nodes, as protobuf.
 
+mod commit_wire;
+
 use std::{num::NonZeroU64, time::Duration};
 
 use bytes::Bytes;
@@ -11,15 +13,23 @@ use tickwire_pubsub::{
     wire::{WireError, stamp_from_wire, stamp_to_wire},
 };
 use tickwire_quotes::Indexed;
+use tickwire_quotes::{decimal_from_wire, decimal_to_wire};
+
+pub(crate) use self::commit_wire::{
+    decode_append_response, decode_forks_response, decode_survey_response, encode_append_response, encode_appends,
+    encode_flush, encode_forks, encode_forks_response, encode_survey, encode_survey_response,
+};
+use tickwire_bars as bars;
+use tickwire_timing::event_us;
 
 use crate::{
     Batch, Decimal, DecimalError, Field, IngestReport, JoinSnapshot, Moment, PublisherMark, Quote, QuoteFields,
-    Rejected, Rejection, Resume, Since, Source, State, Status, Symbol, SymbolError, bars,
+    Rejected, Rejection, Resume, Since, Source, State, Status, Symbol, SymbolError,
+    aggregator::{commits::Append, surveys::SurveyQuery},
     books::{
         reading::BookQuery,
         wire::{decode_record, encode_record, query_from_wire},
     },
-    clock::event_us,
     halt::wire::halt_from_wire,
     ownership::{
         ForwardOrder, HandoverState, forward_wire,
@@ -28,7 +38,7 @@ use crate::{
     recency::wire::{decode_with_recency, encode_recency},
     snapshot::Resumption,
     trades::{
-        TradeQuery,
+        LedgerCopy, TradeQuery,
         wire::{add_terms, queries_from_wire, trade_from_wire},
     },
 };
@@ -48,6 +58,14 @@ pub(crate) enum Request {
     Trades(Vec<TradeQuery>),
     /// Return views of books.
     Books(Vec<BookQuery>),
+    /// Keep these trades.
+    Append(Vec<Append>),
+    /// Return the copies of trades that may be better than those of the new owner.
+    Survey(Vec<SurveyQuery>),
+    /// Merge these histories into the own ones.
+    Forks(Vec<LedgerCopy>),
+    /// Respond when the own symbols have other keepers than the sender.
+    Flush,
 }
 
 /// The state that a tap derived from the updates of a symbol.
@@ -179,6 +197,10 @@ pub(crate) fn decode_request(bytes: Bytes, now: Moment) -> Result<Request, WireE
             Ok(Request::Handover(symbols.collect::<Result<_, _>>()?))
         }
         pb::request::Body::Derived(derived) => Ok(Request::Derived(derived_from_wire(derived)?)),
+        pb::request::Body::Append(request) => Ok(Request::Append(commit_wire::appends_from_wire(request, now)?)),
+        pb::request::Body::Survey(request) => Ok(Request::Survey(commit_wire::survey_from_wire(&request, now)?)),
+        pb::request::Body::Forks(request) => Ok(Request::Forks(commit_wire::ledgers_from_wire(request.ledgers)?)),
+        pb::request::Body::Flush(_) => Ok(Request::Flush),
         pb::request::Body::Trades(request) => Ok(Request::Trades(queries_from_wire(request)?)),
         pb::request::Body::Books(request) => {
             Ok(Request::Books(request.queries.iter().map(query_from_wire).collect::<Result<_, _>>()?))
@@ -410,18 +432,6 @@ pub(crate) fn ts_to_wire(ts: Option<i64>, accepted: Moment) -> (i64, i64) {
 
 pub(crate) fn ts_from_wire(has_ts: bool, ts: i64, ts_ahead: i64) -> Option<i64> {
     has_ts.then_some(if ts_ahead == 0 { ts } else { ts_ahead })
-}
-
-pub(crate) fn decimal_to_wire(value: Decimal) -> pb::Decimal {
-    let mantissa = value.mantissa();
-    let [high, low] = [mantissa >> 64, mantissa & u128::from(u64::MAX)];
-    let half = |part: u128| u64::try_from(part).expect("half of 128 bits fits into 64");
-    pb::Decimal { high: half(high), low: half(low), scale: value.scale_with_sign().into() }
-}
-
-pub(crate) fn decimal_from_wire(value: &pb::Decimal) -> Option<Decimal> {
-    let mantissa = (u128::from(value.high) << 64) | u128::from(value.low);
-    Decimal::from_parts_with_sign(mantissa, u8::try_from(value.scale).ok()?)
 }
 
 #[cfg(test)]

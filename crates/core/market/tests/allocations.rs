@@ -52,6 +52,7 @@ fn market() -> Market {
         peers: node,
         pubsub,
         clock: Clock::manual(),
+        bars: None,
         taps: Vec::new(),
         recorder: None,
     };

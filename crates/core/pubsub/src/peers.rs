@@ -138,6 +138,12 @@ pub trait Peers: Send + Sync + Debug {
         0
     }
 
+    /// Whether a node runs the last release, and so lacks the requests that were added since.
+    fn is_last_release(&self, node: &NodeId) -> bool {
+        let _ = node;
+        false
+    }
+
     /// How much longer than usual the messages of a node are on their way now.
     fn delay_from(&self, node: &NodeId) -> Duration {
         let _ = node;

@@ -25,12 +25,15 @@ pub struct BatchParts {
     pub publisher: Option<SmolStr>,
     /// The notices in order. One about an invalid record has the index of that record.
     pub notices: Vec<Indexed>,
+    /// See [`Batch::never_resent`].
+    pub is_never_resent: bool,
 }
 
 impl From<Batch> for BatchParts {
     #[inline]
     fn from(batch: Batch) -> Self {
-        Self { quotes: batch.quotes, rejected: batch.rejected, publisher: batch.publisher, notices: batch.notices }
+        let Batch { quotes, rejected, publisher, notices, is_never_resent, .. } = batch;
+        Self { quotes, rejected, publisher, notices, is_never_resent }
     }
 }
 
@@ -52,9 +55,16 @@ pub struct Batch {
     len: u32,
     pub(crate) other_keys: OtherKeys,
     publisher: Option<SmolStr>,
+    is_never_resent: bool,
 }
 
 impl Batch {
+    /// Says that its source cannot send trades again, so that it need not wait until they can survive a crash.
+    #[must_use]
+    pub fn never_resent(self) -> Self {
+        Self { is_never_resent: true, ..self }
+    }
+
     /// Creates an empty batch with capacity for this many quotes.
     pub(crate) fn with_capacity(quotes: usize) -> Self {
         Self { quotes: Vec::with_capacity(quotes), ..Self::default() }

@@ -2,6 +2,7 @@
 
 mod integer;
 mod signed;
+pub(crate) mod wire;
 mod written;
 
 use std::{

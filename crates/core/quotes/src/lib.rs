@@ -15,6 +15,7 @@ mod file_name;
 mod halt;
 mod mapping;
 mod named;
+mod out_of_order;
 mod quote;
 mod recency;
 mod rejection;
@@ -22,6 +23,7 @@ mod signed;
 mod spreadsheet;
 mod symbol;
 pub mod table;
+mod tap;
 pub mod text;
 mod timestamp;
 mod trade;
@@ -37,7 +39,11 @@ pub use book::{
     side::{BookSide, Level},
     view::{PriceStep, ViewShape},
 };
-pub use decimal::{Decimal, DecimalError, POWERS_OF_TEN, parse_whole, write_integer};
+pub use decimal::{
+    Decimal, DecimalError, POWERS_OF_TEN, parse_whole,
+    wire::{decimal_from_wire, decimal_to_wire},
+    write_integer,
+};
 pub use decode::{
     csv::{decode_body, decode_file},
     json::quote_numbers,
@@ -53,6 +59,7 @@ pub use mapping::{
     message::{JsonMessage, json_elements, json_text},
 };
 pub use named::{DayFigure, FieldNames, NamedFields};
+pub use out_of_order::OutOfOrder;
 pub use quote::{
     LastTrade, PublisherMark, Quote, QuoteFields, RecordKind, RecordOrigin, Sides, Source,
     computed::{ComputedKind, ComputedTerms, InputAge},
@@ -66,7 +73,7 @@ pub use recency::{DELAY_MIN, Notice, Recency, UsualOffset, add_delay};
 pub use rejection::{Field, Rejection, excerpt};
 pub use signed::{PriceRange, SignedSymbols};
 pub use spreadsheet::text_cell;
-pub use symbol::{Symbol, SymbolError, TICKER_PREFIX};
+pub use symbol::{COPY_PREFIX, Symbol, SymbolError, TICKER_PREFIX};
 pub use table::{
     bars::{
         BarBody, BarCalendar, BarColumns, BarFile, BarOptions, BarRow, BarTable, BarTableError, BarTimes, NoCalendar,
@@ -78,6 +85,7 @@ pub use table::{
     row_ids::without_copy_marks,
     verdicts::{Verdict, Verdicts},
 };
+pub use tap::{TapTrade, TapTrades, TapUpdate, TradeChange, UpdateTap};
 pub use text::json::{JsonScanner, Quoting, ScanStep};
 pub use timestamp::{TimeUnit, days_from_civil, parse_ts, quote_ts, unix_us_of};
 pub use trade::{Auction, TradeAction, TradeEffect, TradeSide, TradeTerms};

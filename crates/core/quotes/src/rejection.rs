@@ -167,6 +167,7 @@ impl Rejection {
                 b"not_at_edge" => "not_at_edge",
                 b"store_not_loaded" => "store_not_loaded",
                 b"store_not_open" => "store_not_open",
+                b"not_committed" => "not_committed",
                 b"unknown_trade" => "unknown_trade",
                 b"invalid_book" => "invalid_book",
                 b"book_gap" => "book_gap",

@@ -77,6 +77,9 @@ impl Symbol {
     }
 }
 
+/// The beginning of the name of a delayed copy.
+pub const COPY_PREFIX: &str = "DELAYED.";
+
 /// The prefix of ticker topics.
 pub const TICKER_PREFIX: &str = "ticker:";
 

@@ -3,9 +3,11 @@
 use std::time::Duration;
 
 use tickwire_access::topic_names::CUSTOM_STATE_PREFIX;
-use tickwire_config::DEFAULT_STATE;
 use tickwire_pubsub::Topic;
-use tickwire_shared::state::{ChangeProblem, StateGuard, StateSnapshot, read_change};
+use tickwire_shared::{
+    settings::StateConfig,
+    state::{ChangeProblem, StateGuard, StateSnapshot, read_change},
+};
 
 use super::{Error, Node, Payload};
 
@@ -33,7 +35,7 @@ impl Node {
         let json = change.into().0.bytes().clone();
         let guard = self.open_state(name).await?;
         let settings = self.0.core.settings.load();
-        let rule = settings.state_rule(&topic_of(name)).cloned().unwrap_or(DEFAULT_STATE);
+        let rule = StateConfig::of(&settings, &topic_of(name)).cloned().unwrap_or(StateConfig::DEFAULT);
         let not_changed = |problem: ChangeProblem| Error::new(problem.code, problem.message);
         let (change, id) = read_change(&json, &rule, None).map_err(not_changed)?;
         let applied = guard.topics().submit(guard.topic(), change, id).wait().await;

@@ -73,7 +73,7 @@ pub fn topic_message(devices: &Devices, name: &str, payload: &[u8]) -> Result<Me
     let settings = devices.settings();
     let name = name_of(name).unwrap_or(name.into());
     let topic = topic_of(&name);
-    let is_for_devices = settings.channel_of(&name).is_some_and(|it| matches!(it.rule.kind, ChannelKind::Topic { .. }));
+    let is_for_devices = settings.channel_of(&name).is_some_and(|it| it.rule.kind == ChannelKind::Topic);
     if !is_for_devices || TopicOwner::of(&name).is_some() || topic.starts_with('$') || !is_valid_topic(&topic) {
         return Err(unmatched(&settings, &name));
     }

@@ -105,6 +105,7 @@ impl Gateways {
         }
 
         registry.http.routers.push(http::routes(Arc::clone(&self.devices)));
+        registry.http.openapi.push(include_str!("../openapi.json"));
         registry.grpc.push(grpc::routes(&self.devices));
         registry.grpc_services.push(grpc::SERVICE);
         registry.rows.push(Box::new(BrokerRows(Arc::clone(&self.devices.broker))));
@@ -158,7 +159,7 @@ impl Extension for Gateways {
     }
 
     fn channel(&self, settings: &ActiveSettings, route: Route) -> Option<Arc<dyn Kind>> {
-        let is_topic = matches!(settings.channel_on(route)?.rule.kind, ChannelKind::Topic { .. });
+        let is_topic = matches!(settings.channel_on(route)?.rule.kind, ChannelKind::Topic);
         is_topic.then(|| Arc::new(MessagesKind { devices: Arc::clone(&self.devices) }) as _)
     }
 }

@@ -1,18 +1,38 @@
-//! Reads the settings in `[mqtt]` and `[coap]`. `default.toml` documents them for users.
+//! Reads `[mqtt]`, `[coap]`, and the keys of the `[[channel]]` rules for messages. `default.toml` documents them for
+//! users.
 
 mod key_lengths;
 
 use std::time::Duration;
 
 use tickwire_coap::{Settings, dtls::DtlsLimits};
-use tickwire_config::{Config, DAY, ExtensionSettings, HOUR, ListenConfig, Section, Size, millis, secs};
+use tickwire_config::{
+    ChannelRule, Config, DAY, ExtensionSettings, HOUR, ListenConfig, RulesOfKind, Section, Size, millis, secs,
+};
 
-/// The settings of devices. Each change needs a restart.
+/// The settings of devices. A change of `[mqtt]` or `[coap]` needs a restart.
 #[derive(Debug, Clone)]
 pub struct DeviceSettings {
     pub mqtt: MqttConfig,
     /// `None` if no port is set.
     pub coap: Option<CoapConfig>,
+    topics: RulesOfKind,
+}
+
+/// The settings of a channel rule of the kind `topic`.
+#[derive(Debug, Clone, Copy)]
+pub struct TopicConfig {
+    /// How many messages are kept for a user who is not connected.
+    pub offline_messages: usize,
+}
+
+impl TopicConfig {
+    const DEFAULT: Self = Self { offline_messages: 100 };
+
+    /// The built-in rules have the defaults.
+    pub fn of(rule: &ChannelRule) -> Self {
+        rule.settings.get().copied().unwrap_or(Self::DEFAULT)
+    }
 }
 
 /// `[mqtt]`: the settings of MQTT, and the limits of the broker that all devices share.
@@ -68,8 +88,20 @@ impl ExtensionSettings for DeviceSettings {
             key_lengths::check(root, core);
         }
 
-        running.map_or(Self { mqtt, coap }, |running| running.extension::<Self>().clone())
+        let topics = RulesOfKind::read(root, "topic", topic);
+        match running {
+            Some(running) => Self { topics, ..running.extension::<Self>().clone() },
+            None => Self { mqtt, coap, topics },
+        }
     }
+
+    fn apply_to(&self, core: &mut Config) {
+        self.topics.attach_to(&mut core.channels);
+    }
+}
+
+fn topic(s: &Section<'_>) -> TopicConfig {
+    TopicConfig { offline_messages: s.between("offline_messages", TopicConfig::DEFAULT.offline_messages, 0, 1_000_000) }
 }
 
 fn mqtt(s: &Section<'_>) -> MqttConfig {

@@ -8,8 +8,10 @@ use std::{sync::Arc, time::Duration};
 use tickwire_access::settings::ActiveSettings;
 use tickwire_auth::Roles;
 use tickwire_config::{Access, AnonymousPermissions, ChannelKind, ChannelRule, edge::EdgeKey};
+use tickwire_devices::settings::TopicConfig;
 use tickwire_market::Delays;
 use tickwire_pubsub::Pattern;
+use tickwire_shared::settings::StateConfig;
 
 pub(crate) use self::wire::{decode, encode};
 
@@ -70,10 +72,12 @@ impl CoreChannel {
     fn new(rule: &ChannelRule, guard: Option<Arc<str>>) -> Self {
         let kind = match &rule.kind {
             ChannelKind::Ticker => CoreKind::Ticker,
-            ChannelKind::State(state) => CoreKind::State { tick: state.tick },
-            ChannelKind::Topic { offline_messages } => CoreKind::Topic { offline_messages: *offline_messages },
+            ChannelKind::State => CoreKind::State {
+                tick: rule.settings.get::<StateConfig>().map_or(StateConfig::DEFAULT.tick, |state| state.tick),
+            },
+            ChannelKind::Topic => CoreKind::Topic { offline_messages: TopicConfig::of(rule).offline_messages },
             ChannelKind::Room { .. } => CoreKind::Room,
-            ChannelKind::Doc(_) => CoreKind::Doc,
+            ChannelKind::Doc => CoreKind::Doc,
             ChannelKind::Occupancy => CoreKind::Occupancy,
         };
         Self { pattern: rule.pattern.clone(), kind, join: rule.join, write: rule.write, guard }

@@ -7,6 +7,7 @@
 //! - The core cluster conflates the updates for each link, and sends only what the link can carry in time. The edge
 //!   node keeps them in a mirror, from which it also serves its clients during an outage.
 //! - [`relay`] carries the topics of which the edge node keeps no copy, such as rooms and order books.
+//! - [`reads`] fetches bars, statistics and rankings from the core cluster, and caches them for an outage.
 //! - Messages of devices wait in a queue on the edge node's disk. Receipts let the core cluster drop duplicates.
 //! - The core cluster sends its rules, which limit the permissions that the edge node can grant.
 //!
@@ -22,6 +23,7 @@ mod grpc;
 mod last_release;
 mod links;
 mod metrics;
+pub mod reads;
 pub mod relay;
 pub mod settings;
 pub mod wire;

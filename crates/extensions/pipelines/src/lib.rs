@@ -20,6 +20,7 @@
 #![allow(missing_docs, missing_debug_implementations, reason = "only the crates of a node use these items")]
 
 mod admin;
+pub mod check;
 mod extension;
 mod logs;
 mod metrics;

@@ -4,10 +4,8 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::TryStreamExt as _;
-use tickwire_market::{
-    Symbol,
-    bars::{AnyBar, BarPrice, BarsQuery},
-};
+use tickwire_bars::{AnyBar, BarPrice, BarsQuery};
+use tickwire_market::Symbol;
 use tickwire_sinks::sink::{BarOrigin, StoredBars};
 use tickwire_storage::{bar_history::BarArchive, persistence::Persistence};
 use tickwire_store::{Change, StoreError, StoreStamp};

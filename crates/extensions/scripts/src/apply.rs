@@ -100,7 +100,7 @@ impl Scripts {
                     .settings
                     .load()
                     .channel_of(&format!("user:{user}"))
-                    .is_none_or(|it| !matches!(it.rule.kind, ChannelKind::Topic { .. }))
+                    .is_none_or(|it| it.rule.kind != ChannelKind::Topic)
                 {
                     return Err(EffectError::new(
                         "unmatched_topic",

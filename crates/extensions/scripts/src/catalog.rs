@@ -7,8 +7,7 @@
 use std::{
     collections::BTreeMap,
     io::{Read as _, Write as _},
-    sync::Arc,
-    time::Duration,
+    sync::{Arc, LazyLock},
 };
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
@@ -16,10 +15,10 @@ use bytes::Bytes;
 use flate2::{Compression, read::DeflateDecoder, write::DeflateEncoder};
 use serde_json::{Map, Value, json};
 use tickwire_access::topic_names::SCRIPTS_STATE;
-use tickwire_config::StateConfig;
 use tickwire_logic::{FILE_BYTES_MAX, VersionChange, VersionError, VersionId, Versions};
 use tickwire_market::Moment;
 use tickwire_pubsub::{Stamp, Topic};
+use tickwire_shared::settings::StateConfig;
 use tokio::sync::watch;
 
 use super::{
@@ -33,14 +32,12 @@ const SCRIPTS_MAX: usize = 256;
 const ATTEMPTS: usize = 10;
 
 /// The limits of the catalog. Its total size is the largest that nodes can send each other.
-const RULE: StateConfig = StateConfig {
-    tick: Duration::ZERO,
-    keep: Duration::MAX,
+static RULE: LazyLock<StateConfig> = LazyLock::new(|| StateConfig {
     record_bytes: 2 * FILE_BYTES_MAX,
     records: 100_000,
     bytes: 48 << 20,
-    keys: Vec::new(),
-};
+    ..StateConfig::DEFAULT
+});
 
 #[derive(Debug)]
 pub(super) struct Catalog(Arc<StateCopy>);

@@ -40,10 +40,8 @@ pub(super) fn check_states(settings: &ActiveSettings, script: &Compiled) -> Resu
     for state in &manifest.states {
         let topic = topic_of(state);
         let is_private = manifest.private.contains(state);
-        let rule = settings
-            .channel_of(&topic)
-            .map(|setting| &setting.rule)
-            .filter(|rule| matches!(rule.kind, ChannelKind::State(_)));
+        let rule =
+            settings.channel_of(&topic).map(|setting| &setting.rule).filter(|rule| rule.kind == ChannelKind::State);
         let cause = match rule {
             None => "no [[channel]] of the kind \"state\" matches it",
             Some(rule) if rule.write != Access::Nobody => "clients may change it",
@@ -146,10 +144,7 @@ pub(super) fn check_guards(
     let serves = |prefix: &str| {
         let may_match =
             |pattern: String| pattern.starts_with(prefix) || prefix.starts_with(pattern.trim_end_matches('*'));
-        settings
-            .channels
-            .iter()
-            .any(|it| matches!(it.rule.kind, ChannelKind::Topic { .. }) && may_match(it.rule.pattern.to_string()))
+        settings.channels.iter().any(|it| it.rule.kind == ChannelKind::Topic && may_match(it.rule.pattern.to_string()))
     };
     for (is_used, prefix) in
         [(script.mentions("send"), "user:"), (script.mentions("command") || manifest.has(Hook::Device), "device:")]

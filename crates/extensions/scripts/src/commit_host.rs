@@ -1,16 +1,21 @@
 //! Connects the commit protocol of `tickwire_logic` to this node's shared states, and completes the commits that lost
 //! nodes left unfinished.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, LazyLock},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use hashbrown::HashSet;
-use tickwire_config::StateConfig;
 use tickwire_logic::{CommitError, Record, StateHost, StateReader, Step, TURNS_STATE, Turn, Write};
 use tickwire_market::Moment;
 use tickwire_pubsub::{NodeId, Payload, Stamp, Topic};
 use tickwire_runtime::telemetry;
-use tickwire_shared::state::{ChangeProblem, read_change};
+use tickwire_shared::{
+    settings::StateConfig,
+    state::{ChangeProblem, read_change},
+};
 use tickwire_state::{Change, ChangeId};
 use tokio::sync::watch;
 
@@ -24,14 +29,12 @@ use super::{
 pub(super) const INTERNAL_BYTES_MAX: usize = 48 << 20;
 
 /// The limits of the internal states for tickets and receipts.
-static INTERNAL_RULE: StateConfig = StateConfig {
-    tick: Duration::ZERO,
-    keep: Duration::MAX,
+static INTERNAL_RULE: LazyLock<StateConfig> = LazyLock::new(|| StateConfig {
     record_bytes: INTERNAL_BYTES_MAX / 2,
     records: 1_000_000,
     bytes: INTERNAL_BYTES_MAX,
-    keys: Vec::new(),
-};
+    ..StateConfig::DEFAULT
+});
 
 /// How often a node looks for abandoned tickets, while there are tickets.
 const RECOVERY_INTERVAL: Duration = Duration::from_millis(200);
@@ -78,8 +81,11 @@ impl<'a> NodeStates<'a> {
 
     fn change_of(&self, topic: &str, json: &str) -> Result<Change, CommitError> {
         let settings = self.scripts.core.settings.load();
-        let rule =
-            if topic.starts_with(INTERNAL_STATE_PREFIX) { Some(&INTERNAL_RULE) } else { settings.state_rule(topic) };
+        let rule = if topic.starts_with(INTERNAL_STATE_PREFIX) {
+            Some(&*INTERNAL_RULE)
+        } else {
+            StateConfig::of(&settings, topic)
+        };
         let rule = rule.ok_or_else(|| refusal(topic, "unmatched_topic", "no [[channel]] has the state"))?;
         let Payload::Json(json) = normalized(Payload::Json(Bytes::copy_from_slice(json.as_bytes()))) else {
             return Err(refusal(topic, "invalid_change", "a record is nested too deeply"));

@@ -9,11 +9,11 @@ use std::{
 use bytes::Bytes;
 use hashbrown::HashMap;
 use parking_lot::{Mutex, RwLock};
-use tickwire_config::StateConfig;
 use tickwire_logic::{Position, StateReader, TURNS_STATE};
 use tickwire_pubsub::{Stamp, Topic};
 use tickwire_shared::{
     replication::SubmitError,
+    settings::StateConfig,
     state::{ChangeProblem, StateGuard, States, read_change},
 };
 use tickwire_state::{Accepted, Change, ChangeId, Fold as _, Key, Limits, Record, Refusal};

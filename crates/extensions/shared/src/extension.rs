@@ -3,9 +3,8 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
-use tickwire_access::settings::{ActiveSettings, Route};
+use tickwire_access::settings::{ActiveSettings, Route, SettingsHandle};
 use tickwire_channels::Kind;
-use tickwire_config::ChannelKind;
 use tickwire_node::{
     Node,
     extension::{Extension, Phase, Registry},
@@ -17,18 +16,27 @@ use tickwire_store::{Entry, StoreConfig};
 
 use super::{
     doc::{DocKind, DocSockets, Documents},
+    examples,
     replication::{self, Content},
     rows::{SharedRows, is_readable},
+    settings::{DocConfig, StateConfig},
     state::{self, StateKind, States},
 };
 
-/// The extension for states and documents on a running node.
+/// The states and documents of a node.
 #[derive(Debug)]
 pub struct Shared {
     pub states: Arc<States>,
     pub documents: Arc<Documents>,
     /// How long to keep an unused state that belongs to another extension, and so has no channel rule.
     pub keep_internal: fn(&str) -> Option<Duration>,
+}
+
+/// The extension on a running node.
+#[derive(Debug)]
+struct Running {
+    shared: Shared,
+    settings: SettingsHandle,
 }
 
 impl Shared {
@@ -43,6 +51,8 @@ impl Shared {
         }
 
         registry.http.routers.push(state::http::routes(Arc::clone(&self.states)));
+        registry.http.routers.push(examples::routes());
+        registry.http.openapi.push(include_str!("../openapi.json"));
         registry.grpc.push(state::grpc::routes(node, Arc::clone(&self.states)));
         registry.grpc_services.push(state::grpc::SERVICE);
         registry.http.after.push(Arc::new(DocSockets {
@@ -51,14 +61,14 @@ impl Shared {
             readers: ReaderHub::new(&node.pubsub, 1),
             user_sessions: Arc::clone(&node.user_sessions),
         }));
-        registry.extensions.push(Arc::new(self));
+        registry.extensions.push(Arc::new(Running { shared: self, settings: node.settings.clone() }));
     }
 }
 
-impl Extension for Shared {
+impl Extension for Running {
     fn enter<'a>(&'a self, phase: Phase<'a>, node: &'a Arc<Node>) -> BoxFuture<'a, ()> {
         Box::pin(async move {
-            let Self { ref states, ref documents, keep_internal } = *self;
+            let Shared { ref states, ref documents, keep_internal } = self.shared;
             match phase {
                 Phase::Loading(Some(awaits)) => {
                     states.await_data_directories(Arc::clone(awaits));
@@ -67,11 +77,11 @@ impl Extension for Shared {
                 Phase::Serving => {
                     let settings = node.settings.clone();
                     let keep = move |topic: &Topic| {
-                        keep_internal(topic).or_else(|| Some(settings.load().state_rule(topic)?.keep))
+                        keep_internal(topic).or_else(|| Some(StateConfig::of(&settings.load(), topic)?.keep))
                     };
                     node.supervise("states", states, move |states, _| states.run(keep.clone()));
                     let settings = node.settings.clone();
-                    let keep = move |topic: &Topic| settings.load().doc_rule(topic)?.keep;
+                    let keep = move |topic: &Topic| DocConfig::of(&settings.load(), topic)?.keep;
                     node.supervise("documents", documents, move |documents, _| documents.run(keep.clone()));
                 }
                 Phase::MovingTopics => {
@@ -87,28 +97,30 @@ impl Extension for Shared {
     }
 
     fn serve_peers(&self, handlers: &mut Handlers) {
-        replication::register(&self.states, &self.documents, handlers);
+        replication::register(&self.shared.states, &self.shared.documents, handlers);
     }
 
     fn channel(&self, settings: &ActiveSettings, route: Route) -> Option<Arc<dyn Kind>> {
         let entry = settings.channel_on(route)?;
         let gate = entry.gate;
-        Some(match &entry.rule.kind {
-            ChannelKind::State(rule) => {
-                let authorizer = Arc::clone(&settings.fixed.authorizer);
-                Arc::new(StateKind { states: Arc::clone(&self.states), rule: Arc::new(rule.clone()), gate, authorizer })
-            }
-            ChannelKind::Doc(rule) => {
-                Arc::new(DocKind { documents: Arc::clone(&self.documents), rule: Arc::new(*rule), gate })
-            }
-            _ => return None,
-        })
+        if let Some(rule) = entry.rule.settings.get::<StateConfig>() {
+            let states = Arc::clone(&self.shared.states);
+            return Some(Arc::new(StateKind {
+                states,
+                rule: Arc::new(rule.clone()),
+                gate,
+                settings: self.settings.clone(),
+            }));
+        }
+
+        let rule = entry.rule.settings.get::<DocConfig>()?;
+        Some(Arc::new(DocKind { documents: Arc::clone(&self.shared.documents), rule: Arc::new(*rule), gate }))
     }
 }
 
-impl Observable for Shared {
+impl Observable for Running {
     fn memory(&self) -> Vec<(&'static str, usize)> {
-        vec![("states", self.states.memory()), ("documents", self.documents.memory())]
+        vec![("states", self.shared.states.memory()), ("documents", self.shared.documents.memory())]
     }
 }
 

@@ -13,6 +13,8 @@
 //! | [`state`] | The Phoenix channel and the HTTP and gRPC routes of states. |
 //! | [`doc`] | The Phoenix channel of documents, and the sockets of `y-websocket` and Hocuspocus. |
 //! | `rows` | Saves both kinds in the store. |
+//! | [`settings`] | The keys of channel rules for both kinds, and `[examples]`. |
+//! | `examples` | The example pages, whose sources are in the folder `page`. |
 //! | [`metrics`] | What operators see. |
 //!
 //! # The way of a change
@@ -32,8 +34,10 @@
 #![allow(missing_docs, missing_debug_implementations, reason = "only the crates of a node use these items")]
 
 pub mod doc;
+mod examples;
 pub mod extension;
 pub mod metrics;
 pub mod replication;
 mod rows;
+pub mod settings;
 pub mod state;

@@ -81,10 +81,10 @@ impl Gate {
     pub(super) fn of_rule(rule: &ChannelRule, has_guard: bool) -> Self {
         let content = match rule.kind {
             ChannelKind::Ticker => Content::MarketData,
-            ChannelKind::State(_) => Content::State,
+            ChannelKind::State => Content::State,
             ChannelKind::Room { .. } | ChannelKind::Occupancy => Content::Room,
-            ChannelKind::Topic { .. } => Content::Messages,
-            ChannelKind::Doc(_) => Content::Local,
+            ChannelKind::Topic => Content::Messages,
+            ChannelKind::Doc => Content::Local,
         };
         Self {
             content,

@@ -10,9 +10,7 @@ use std::{net::IpAddr, num::NonZeroU32, sync::Arc, time::Duration};
 use arc_swap::ArcSwap;
 use http::HeaderMap;
 use tickwire_auth::{Auth, AuthError, AuthOptions, Identity, Principal, TokenError};
-use tickwire_config::{
-    Access, AnonymousPermissions, AuthConfig, ChannelKind, ChannelRule, Config, DevKey, DocConfig, StateConfig,
-};
+use tickwire_config::{Access, AnonymousPermissions, AuthConfig, ChannelKind, ChannelRule, Config, DevKey};
 use tickwire_market::{Delays, Instruments, Symbol};
 use tickwire_pubsub::Pattern;
 use tokio::sync::watch;
@@ -263,22 +261,6 @@ impl ActiveSettings {
         }
     }
 
-    /// The settings of a state. `None` if the topic is not a state.
-    pub fn state_rule(&self, topic: &str) -> Option<&StateConfig> {
-        match &self.channel_of(topic)?.rule.kind {
-            ChannelKind::State(rule) => Some(rule),
-            _ => None,
-        }
-    }
-
-    /// The settings of a document. `None` if the topic is not a document.
-    pub fn doc_rule(&self, topic: &str) -> Option<DocConfig> {
-        match self.channel_of(topic)?.rule.kind {
-            ChannelKind::Doc(rule) => Some(rule),
-            _ => None,
-        }
-    }
-
     /// The mount and transport of a path.
     pub fn transport(&self, path: &str) -> Option<(Arc<Mount>, Transport)> {
         Mount::find(&self.mounts, path)
@@ -370,9 +352,9 @@ impl ChannelSetting {
         let room = match &rule.kind {
             ChannelKind::Ticker
             | ChannelKind::Occupancy
-            | ChannelKind::State(_)
-            | ChannelKind::Doc(_)
-            | ChannelKind::Topic { .. } => None,
+            | ChannelKind::State
+            | ChannelKind::Doc
+            | ChannelKind::Topic => None,
             ChannelKind::Room { broadcast, echo, history, history_keep } => Some(Arc::new(RoomRule {
                 broadcast: broadcast.clone(),
                 echo: echo.clone(),

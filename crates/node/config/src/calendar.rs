@@ -4,7 +4,7 @@ use std::{io::Read as _, path::Path};
 
 use flate2::read::MultiGzDecoder;
 use tickwire_auth::files::{read_file_of, unreadable};
-use tickwire_market::calendar::{Calendar, CalendarError};
+use tickwire_calendar::{Calendar, CalendarError};
 use tickwire_trust::decode_text;
 
 use super::file::FENCE_HINT;

@@ -3,8 +3,9 @@
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 
 use tickwire_auth::{LicenceClaims, RsaAlgorithm};
+use tickwire_bars::BarPrices;
 use tickwire_feeds::{BookOptions, FeedConfig, Venue};
-use tickwire_market::{BooksConfig, Delays, FieldNames, Instruments, MarketConfig, TradesConfig, bars::BarPrices};
+use tickwire_market::{BooksConfig, Delays, FieldNames, Instruments, MarketConfig, TradesConfig};
 use tickwire_presence::PresenceConfig;
 use tickwire_pubsub::Pattern;
 use tickwire_rooms::RoomBounds;
@@ -53,7 +54,6 @@ pub struct Config {
     pub balance: Option<BalanceConfig>,
 
     pub demo: DemoConfig,
-    pub examples: ExamplesConfig,
     /// The endpoints for Phoenix Channels clients, at least one.
     pub sockets: Vec<SocketMount>,
     /// Which channel serves which topics. The first rule that matches a topic applies.

@@ -20,6 +20,10 @@ pub trait ExtensionSettings: Any + Debug + Send + Sync + Sized {
     ///
     /// At a reload, `running` is the configuration in force, whose values must stay wherever a change needs a restart.
     fn read(root: &Section<'_>, core: &Config, running: Option<&Config>) -> Self;
+
+    /// Adds what follows from these settings to those of the core, such as channel rules and their
+    /// [`RuleSettings`](crate::RuleSettings). It runs again whenever the core has read its channel rules anew.
+    fn apply_to(&self, _core: &mut Config) {}
 }
 
 /// An entry in the list of extensions whose settings a configuration has.
@@ -42,9 +46,15 @@ impl Extension {
     }
 }
 
-pub(crate) trait AnySettings: Any + Debug + Send + Sync {}
+pub(crate) trait AnySettings: Any + Debug + Send + Sync {
+    fn apply_to(&self, core: &mut Config);
+}
 
-impl<S: ExtensionSettings> AnySettings for S {}
+impl<S: ExtensionSettings> AnySettings for S {
+    fn apply_to(&self, core: &mut Config) {
+        ExtensionSettings::apply_to(self, core);
+    }
+}
 
 impl Config {
     /// The settings of an extension.
@@ -54,5 +64,11 @@ impl Config {
     pub fn extension<S: ExtensionSettings>(&self) -> &S {
         let found = self.extensions.iter().find_map(|settings| (&**settings as &dyn Any).downcast_ref());
         found.expect("a node loads its configuration with all its extensions")
+    }
+
+    pub(crate) fn apply_extensions(&mut self) {
+        for settings in self.extensions.clone() {
+            settings.apply_to(self);
+        }
     }
 }

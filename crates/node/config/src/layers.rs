@@ -23,9 +23,9 @@ pub(super) fn without_line_end(text: &str) -> &str {
 /// A value with its source.
 #[derive(Clone, Debug)]
 pub struct TreeNode {
-    pub(super) origin: Origin,
+    pub origin: Origin,
     /// The position of the key, which is reported if the key is unknown.
-    pub(super) key_origin: Origin,
+    pub key_origin: Origin,
     pub item: Item,
     /// The text with the newline or the quotes that were around it, if there were any. Only secrets need it.
     pub(super) alternative_text: Option<String>,
@@ -60,7 +60,7 @@ impl TreeNode {
 
     /// Reads unparsed text as a list or a table, if it is one. Only readers that expect a list or a table call this, so that a text such as
     /// `[a]` stays a text elsewhere.
-    pub(super) fn as_structure(&self) -> Cow<'_, Self> {
+    pub fn as_structure(&self) -> Cow<'_, Self> {
         match &self.item {
             Item::Raw(text) => flow::parse(text, &self.origin)
                 .map_or(Cow::Borrowed(self), |item| Cow::Owned(Self::new(self.origin.clone(), item))),

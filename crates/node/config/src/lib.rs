@@ -30,6 +30,7 @@ mod read;
 mod reader;
 mod render;
 mod restart;
+mod rule_settings;
 mod sections;
 mod summary;
 pub mod topic_words;
@@ -42,13 +43,13 @@ pub use self::{
     config::Config,
     dev_key::{DevKey, DevPort},
     extension::{Extension, ExtensionSettings},
-    layers::{TreeNode, read_secret},
+    layers::{Item, TreeNode, read_secret},
     load::{Host, Sources, default_text, keys_and_problems},
     otlp::OtlpVariables,
     overrides::inside_quotes,
     problem::{ConfigErrors, Origin, Problem},
     read::{
-        DAY, DEFAULT_STATE, HOUR,
+        DAY, HOUR,
         client_tls::{both_or_neither, client_tls, for_https},
         default_access,
         edge_key::topics as read_topic_patterns,
@@ -57,7 +58,8 @@ pub use self::{
         secs,
         store::size_limit,
     },
-    reader::{Entry, Section},
+    reader::{Entry, Section, nearest},
+    rule_settings::{RuleSettings, RulesOfKind},
     sections::*,
     units::{parse_duration, parse_size, show_duration, show_size},
     values::{Setting, Size},

@@ -12,7 +12,7 @@ pub struct PskEncodings {
 impl PskEncodings {
     /// The bytes that DTLS uses for a key. `None` if the secret does not have its encoding.
     pub fn decode(&self, name: &str, secret: &[u8]) -> Option<Vec<u8>> {
-        if self.hex.contains(name) { decode_hex(secret) } else { Some(secret.to_vec()) }
+        if self.is_hex(name) { decode_hex(secret) } else { Some(secret.to_vec()) }
     }
 
     /// Whether the secret of a key is binary, which only DTLS needs.

@@ -25,7 +25,7 @@ use std::{collections::BTreeMap, net::SocketAddr, num::NonZeroU32, sync::Arc, ti
 use tickwire_presence::PresenceConfig;
 use tracing_subscriber::EnvFilter;
 
-pub use self::channel::{STATE as DEFAULT_STATE, default_access};
+pub use self::channel::default_access;
 pub(super) use self::{
     auth::has_token_keys,
     upgrade::{EDITION, Removed},
@@ -38,9 +38,9 @@ use super::{Config, Host, data_home::DataHome, layers::TreeNode, reader::Section
 
 /// The tables of the core. An environment variable can set one of them as a whole, for example `TICKWIRE_FEED`.
 pub(super) const SECTIONS: &[&str] = &[
-    EDITION, "node", "listen", "cluster", "auth", "limits", "sessions", "drain", "balance", "demo", "examples",
-    "socket", "channel", "presence", "feed", "market", "trades", "books", "topics", "store", "bars", "runtime", "log",
-    "otel", "app",
+    EDITION, "node", "listen", "cluster", "auth", "limits", "sessions", "drain", "balance", "demo", "socket",
+    "channel", "presence", "feed", "market", "trades", "books", "topics", "store", "bars", "runtime", "log", "otel",
+    "app",
 ];
 
 pub const HOUR: Duration = Duration::from_secs(3600);
@@ -76,12 +76,7 @@ pub(super) fn config(
     warnings.extend(security_warnings(&auth, &listen, is_edge));
 
     let (limits, memory) = root.section("limits", limits::limits);
-    let examples = ExamplesConfig { enabled: root.section("examples", is_enabled) };
-    let mut sockets = socket::sockets(root, listen.http);
-    if let Some(first) = sockets.first_mut().filter(|_| examples.enabled) {
-        // The text editor among the examples connects there.
-        first.y_websocket.get_or_insert_with(|| "/yjs".to_owned());
-    }
+    let sockets = socket::sockets(root, listen.http);
 
     let (instruments, (attract_max, delays, field_names, market, delivery)) = root.section("market", |s| {
         let fixed = s.until_restart(|s| {
@@ -127,8 +122,7 @@ pub(super) fn config(
         memory_limit: memory.process_bytes,
         drain: root.section("drain", |s| drain(s, in_cluster)),
         balance: root.section("balance", balance::balance),
-        demo: DemoConfig { enabled: root.section("demo", is_enabled) },
-        examples,
+        demo: DemoConfig { enabled: root.section("demo", |s| s.value("enabled", false)) },
         sockets,
         channels: Vec::new(),
         custom_channels: Vec::new(),
@@ -166,6 +160,7 @@ pub(super) fn config(
 
     check_sections(root, &config);
     config.extensions = host.extensions.iter().map(|extension| (extension.read)(root, &config, host.running)).collect();
+    config.apply_extensions();
     root.report_unknown();
     // A rule with a mistake is left out, so it would look like a missing one.
     if !has_edition && !root.has_problems() {
@@ -184,9 +179,8 @@ fn set_channel_rules(root: &Section<'_>, config: &mut Config) -> Channels {
     };
     let built_in = root.section("topics", built_in::groups);
     let channels = channel::channels(root, config.auth.anonymous, gateways, built_in);
-    let examples = if config.examples.enabled { built_in::example_channels() } else { Vec::new() };
 
-    config.channels = [examples, channels.rules.clone()].concat();
+    config.channels.clone_from(&channels.rules);
     config.custom_channels.clone_from(&channels.custom);
     config.channel_guards.clone_from(&channels.guards);
     config.has_channel_rules = channels.has_operator_rules;
@@ -195,10 +189,8 @@ fn set_channel_rules(root: &Section<'_>, config: &mut Config) -> Channels {
 
 /// Reports sections that contradict each other.
 fn check_sections(root: &Section<'_>, config: &Config) {
-    for (key, is_enabled) in [("examples.enabled", config.examples.enabled), ("demo.enabled", config.demo.enabled)] {
-        if is_enabled && !config.auth.anonymous.read {
-            root.warn(key, "opens its topics to clients without a token, although auth.anonymous.read is false");
-        }
+    if config.demo.enabled {
+        config.warn_of_public_topics(root, "demo.enabled");
     }
     if config.licence_claims.entitlements.is_some() && config.instruments_file.is_none() {
         root.warn(
@@ -213,8 +205,13 @@ fn check_sections(root: &Section<'_>, config: &Config) {
     delay::check(root, config);
 }
 
-fn is_enabled(s: &Section<'_>) -> bool {
-    s.value("enabled", false)
+impl Config {
+    /// Warns if the server is closed to visitors, for a setting that opens some topics to them.
+    pub fn warn_of_public_topics(&self, root: &Section<'_>, key: &str) {
+        if !self.auth.anonymous.read {
+            root.warn(key, "opens its topics to clients without a token, although auth.anonymous.read is false");
+        }
+    }
 }
 
 /// Warnings about insecure settings, and about missing keys that make calls impossible.

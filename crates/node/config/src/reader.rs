@@ -135,6 +135,8 @@ impl Unknown {
         let longer = siblings.iter().map(String::as_str).find(has_last_words);
         let hint = if key == super::read::EDITION {
             "move it to the top of the file, above the first [table]".to_owned()
+        } else if known.contains(&without_indices(&full)) {
+            "it belongs to another kind".to_owned()
         } else if let Some(near) = nearest(&key, &siblings).or(longer) {
             format!("did you mean {}?", join(&section, near))
         } else if let Some(elsewhere) = known.iter().find(|path| path.rsplit('.').next() == Some(key.as_str())) {
@@ -149,7 +151,7 @@ impl Unknown {
 }
 
 /// The existing key that is most similar to an unknown one.
-pub(super) fn nearest<'a>(key: &str, known: &'a [String]) -> Option<&'a str> {
+pub fn nearest<'a>(key: &str, known: &'a [String]) -> Option<&'a str> {
     // The effort grows with the length of the key.
     let key = &*excerpt(key);
     let score =
@@ -196,6 +198,11 @@ impl<'r> Section<'r> {
             .iter()
             .find(|(name, _)| name == key)
             .map_or_else(|| self.origin.clone(), |(_, node)| node.origin.clone())
+    }
+
+    /// The dotted path of this table.
+    pub(crate) fn path(&self) -> &str {
+        &self.path
     }
 
     /// The dotted path of a key in this table.
@@ -375,7 +382,8 @@ impl<'r> Section<'r> {
         let node = self.lookup(key)?.as_structure();
         let Item::List(entries) = &node.item else {
             let cure = format!(
-                "write an entry in the file as [[{key}]], and elsewhere the whole list, for example '{}={}'",
+                "write an entry in the file as [[{}]], and elsewhere the whole list, for example '{}={}'",
+                without_indices(&self.key(key)).replace("[]", ""),
                 self.key(key),
                 example_of_list(key)
             );
@@ -549,6 +557,7 @@ fn example_of_list(key: &str) -> &'static str {
         "sink" => "[{kind=\"http\", what=\"latest\", url=\"http://127.0.0.1:8428/write\"}]",
         "socket" => "[{path=\"/socket\"}]",
         "channel" => "[{pattern=\"room:*\", kind=\"room\"}]",
+        "keys" => "[{pattern=\"player:*\", write=\"owner\"}]",
         "pem" => "[{file=\"/etc/tickwire/jwt.pem\"}]",
         _ => "[{name=\"pricing-engine\", secret_file=\"/run/secrets/pricing-engine\", scopes=[\"publish\"]}]",
     }

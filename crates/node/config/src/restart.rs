@@ -48,7 +48,6 @@ impl Config {
             drain: _,
             balance: _,
             demo: _,
-            examples: _,
             sockets: _,
             channels: _,
             custom_channels: _,

@@ -7,13 +7,11 @@ use http::HeaderName;
 pub use tickwire_auth::{
     Access, AnonymousPermissions, ApiKeyConfig, AuthConfig, JwtConfig, PemConfig, PublishMode, Scope, Secret,
 };
+use tickwire_bars::BarAges;
+use tickwire_calendar::{Calendar, MarketHours};
 use tickwire_channels::{Pattern, handshake::Origins};
 use tickwire_cluster::{DiscoveryConfig, MeshTls, balance::BalanceRule};
-use tickwire_market::{
-    Symbol,
-    bars::BarAges,
-    calendar::{Calendar, MarketHours},
-};
+use tickwire_market::Symbol;
 use tickwire_presence::OnLimit;
 use tickwire_store::{RedisConfig, StoreConfig};
 
@@ -180,15 +178,8 @@ pub struct DemoConfig {
     pub enabled: bool,
 }
 
-/// `[examples]`: the web pages with examples of shared states and documents.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ExamplesConfig {
-    /// Whether the pages exist.
-    pub enabled: bool,
-}
-
 /// `[[channel]]`: the channel for all topics that match a pattern. The first rule that matches a topic applies.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct ChannelRule {
     /// `ticker:*`, or a single topic.
     pub pattern: Pattern,
@@ -200,6 +191,8 @@ pub struct ChannelRule {
     pub write: Access,
     /// Whether clients see who else is on the topic.
     pub presence: bool,
+    /// The further keys of a kind that an extension serves.
+    pub settings: crate::RuleSettings,
 }
 
 /// A kind of channel.
@@ -221,64 +214,11 @@ pub enum ChannelKind {
         history_keep: Duration,
     },
     /// Records by key that clients and servers change.
-    State(StateConfig),
+    State,
     /// Documents of Yjs.
-    Doc(DocConfig),
+    Doc,
     /// Messages of any form, shared with MQTT clients.
-    Topic {
-        /// How many messages are kept for a user who is not connected.
-        offline_messages: usize,
-    },
-}
-
-/// The settings of a channel rule for its states.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct StateConfig {
-    /// The shortest time between two messages to a client. The changes in between are merged.
-    pub tick: Duration,
-    /// A state without clients is removed when its newest change has this age.
-    pub keep: Duration,
-    /// The size of one record in bytes.
-    pub record_bytes: usize,
-    /// The number of records.
-    pub records: usize,
-    /// The size of all records in bytes.
-    pub bytes: usize,
-    /// The rules for keys. The first one that matches applies.
-    pub keys: Vec<KeyConfig>,
-}
-
-/// The settings of a channel rule for its documents.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct DocConfig {
-    /// The size of a document in bytes.
-    pub bytes: usize,
-    /// A document without clients is removed when its newest change has this age. `None`: it stays.
-    pub keep: Option<Duration>,
-}
-
-/// A rule for the records of some keys.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct KeyConfig {
-    /// The keys, such as `player:*`.
-    pub pattern: Pattern,
-    /// The clients that may change these records.
-    pub write: KeyAccess,
-    /// Whether a record ends when the client leaves that has written it last.
-    pub ends_with_client: bool,
-    /// How long a record exists after its last change.
-    pub ttl: Option<Duration>,
-}
-
-/// The clients that may change a record.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum KeyAccess {
-    /// All clients that may send on the topic.
-    Anyone,
-    /// The client that has created the record.
-    Owner,
-    /// No client, only servers.
-    Nobody,
+    Topic,
 }
 
 /// The keys of `[market]` that control how updates are sent to sockets.

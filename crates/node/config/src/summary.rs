@@ -92,14 +92,14 @@ fn market_data(rules: &[&ChannelRule], config: &Config) -> Vec<(String, String)>
 
 fn other_topics(rule: &ChannelRule, config: &Config) -> (String, String) {
     let pattern = rule.pattern.to_string();
-    let has_owners = matches!(rule.kind, ChannelKind::Topic { .. })
-        && ["device:", "user:"].iter().any(|prefix| pattern.starts_with(prefix));
+    let has_owners =
+        rule.kind == ChannelKind::Topic && ["device:", "user:"].iter().any(|prefix| pattern.starts_with(prefix));
     let guard = config.channel_guards.get(&pattern).map(|script| format!("; guarded by the script {script}"));
     let who = match has_owners {
         true => "each topic is private to its owner".to_owned(),
         false => format!("read: {}; write: {}{}", audience(rule.join), audience(rule.write), guard.unwrap_or_default()),
     };
-    let is_for_devices = matches!(rule.kind, ChannelKind::Topic { .. }) && pattern == "*";
+    let is_for_devices = rule.kind == ChannelKind::Topic && pattern == "*";
     (format!("use {}", if is_for_devices { "other device topics" } else { &pattern }), who)
 }
 

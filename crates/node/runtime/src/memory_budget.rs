@@ -10,11 +10,9 @@ use std::{
 };
 
 use ::metrics::gauge;
+use tickwire_bars::{Bars, BarsMemory, HistoryShare, Shortage, TradeBar};
 use tickwire_config::Config;
-use tickwire_market::{
-    BarsMemory, HistoryShare, Market, Shortage,
-    bars::{Bars, TradeBar},
-};
+use tickwire_market::Market;
 use tickwire_pubsub::ticks_every;
 use tokio_util::sync::CancellationToken;
 

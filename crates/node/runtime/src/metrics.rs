@@ -216,7 +216,7 @@ pub(crate) fn describe() {
     tickwire_auth::metrics::describe();
     tickwire_pubsub::metrics::describe();
     tickwire_market::metrics::describe();
-    tickwire_market::bars::metrics::describe();
+    tickwire_bars::metrics::describe();
     tickwire_feeds::metrics::describe();
     tickwire_channels::metrics::describe();
     tickwire_cluster::metrics::describe();

@@ -3,9 +3,10 @@
 use std::{num::NonZeroU32, time::Duration};
 
 use rustix::process::{Resource, Rlimit};
+use tickwire_bars::BarsConfig;
 use tickwire_channels::{MountLimits, WorkersConfig, websocket};
 use tickwire_config::{Config, SocketMount, StoreSettings};
-use tickwire_market::{AttractionConfig, BooksConfig, bars::BarsConfig};
+use tickwire_market::{AttractionConfig, BooksConfig};
 use tickwire_store::{EmbeddedConfig, StoreConfig};
 
 use crate::{layout::Layout, memory_budget::MemoryBudget};

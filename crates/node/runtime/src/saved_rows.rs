@@ -74,6 +74,9 @@ pub trait SavedRows: Send + Sync + std::fmt::Debug {
     /// for later.
     fn take_unsaved(&self, is_last: bool) -> Vec<Change>;
 
+    /// Says that the store has saved the rows that were taken: all, or all that no absent database holds up.
+    fn confirm_saved(&self, _has_all: bool) {}
+
     /// The keys whose stored rows must be read before they are changed, so that the bars in them are not overwritten.
     fn take_unread(&self) -> Vec<Bytes> {
         Vec::new()

@@ -5,4 +5,3 @@
 pub mod bar_history;
 pub mod persistence;
 pub mod stored_data;
-pub mod trade_log;

@@ -25,6 +25,7 @@ use tickwire_shared as shared;
 use tickwire_shared::{
     doc::Documents,
     extension::Shared,
+    settings::SharedSettings,
     state::{StateTopicType, States},
 };
 use tickwire_store::Entry;
@@ -45,6 +46,7 @@ pub const EXTENSIONS: &[Extension] = &[
     Extension::of::<EdgeSettings>(),
     Extension::of::<PipelineSettings>(),
     Extension::of::<LogicConfig>(),
+    Extension::of::<SharedSettings>(),
 ];
 
 /// An extension that is not part of the product, in the same two steps: it adds its hooks, and registers itself when the node exists.

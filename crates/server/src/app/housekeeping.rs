@@ -89,7 +89,7 @@ impl Server {
             cancel.run_until_cancelled(node.market.report_changes(report)).await;
         });
         self.supervise("days", &self.quotes, |quotes, cancel| async move {
-            let has_bars = |symbol: &Symbol| quotes.has_own_bars(symbol);
+            let has_bars = |symbol: &Symbol| quotes.charts.has_own_bars(symbol);
             cancel.run_until_cancelled(quotes.market.check_summaries(&quotes.bars, &quotes.trade_bars, has_bars)).await;
         });
     }

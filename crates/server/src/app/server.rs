@@ -4,10 +4,10 @@ use std::{mem::take, ops::Deref, sync::Arc};
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
+use tickwire_bars::BarsWorkers;
 use tickwire_config::DevKey;
 use tickwire_custom::{CustomCode, Program};
 use tickwire_edge::EdgeNode;
-use tickwire_market::bars::BarsWorkers;
 use tickwire_node::{
     Node,
     extension::{Extension, Phase, Registry},

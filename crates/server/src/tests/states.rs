@@ -2,6 +2,8 @@
 
 use futures_util::future::join_all;
 use serde_json::{Value, json};
+use tickwire_access::settings::ActiveSettings;
+use tickwire_config::Config;
 
 use crate::tests::cluster::{ADMIN, Guest, TestCluster, TestNode, eventually};
 
@@ -143,5 +145,23 @@ async fn servers_read_and_change_states_on_any_node() {
         })
         .await;
     }
+    cluster.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn new_rule_for_a_key_applies_to_clients_that_have_joined() {
+    let cluster = TestCluster::start(1, &[]).await;
+    let mut player = Player::join(&cluster.nodes[0], "state:a").await;
+    assert_eq!(player.change(json!({"put": {"level": 1}})).await["status"], "ok");
+
+    let file = "topics.built_in = []
+        channel = [{pattern = 'state:*', kind = 'state', write = 'anyone', keys = [{pattern = 'level', write = 'nobody'}]}]";
+    let config = Config::parse("new", file, crate::EXTENSIONS).unwrap();
+    let settings = &cluster.nodes[0].node.settings;
+    let old = settings.load();
+    settings.replace(ActiveSettings::new(config, None, old.auth.clone(), old.fixed.clone()).into());
+
+    assert_eq!(player.change(json!({"put": {"level": 2}})).await["response"]["reason"], "unauthorized");
+    assert_eq!(player.change(json!({"put": {"other": 2}})).await["status"], "ok");
     cluster.end().await;
 }

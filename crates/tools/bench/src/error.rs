@@ -39,11 +39,12 @@ pub enum BenchError {
 
 impl BenchError {
     /// Converts the error of a failed connection.
-    pub(crate) fn unreachable(address: SocketAddr) -> impl Fn(io::Error) -> Self + Copy {
+    pub fn unreachable(address: SocketAddr) -> impl Fn(io::Error) -> Self + Copy {
         move |error| Self::Unreachable { address: address.to_string(), problem: error.to_string() }
     }
 
-    pub(crate) fn machine(what: &'static str) -> impl FnOnce(io::Error) -> Self {
+    /// Turns an error of this machine into a failure of the step `what`.
+    pub fn machine(what: &'static str) -> impl FnOnce(io::Error) -> Self {
         move |source| Self::Machine { what, source }
     }
 }

@@ -22,7 +22,8 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const ANSWER_MAX: usize = 1 << 20;
 
 /// An HTTP connection that sends one request after another.
-pub(crate) struct Connection {
+#[derive(Debug)]
+pub struct Connection {
     stream: TcpStream,
     address: SocketAddr,
     request: Vec<u8>,
@@ -96,7 +97,7 @@ impl Connection {
     ///
     /// # Errors
     /// If the server cannot be reached.
-    pub(crate) fn open(address: SocketAddr) -> Result<Self, BenchError> {
+    pub fn open(address: SocketAddr) -> Result<Self, BenchError> {
         let unreachable = BenchError::unreachable(address);
         let stream = TcpStream::connect_timeout(&address, TIMEOUT).map_err(unreachable)?;
         stream.set_nodelay(true).map_err(unreachable)?;
@@ -109,7 +110,7 @@ impl Connection {
     ///
     /// # Errors
     /// If the connection is lost, or the response is invalid.
-    pub(crate) fn request(&mut self, head: &str, body: &[u8]) -> Result<(u16, Vec<u8>), BenchError> {
+    pub fn request(&mut self, head: &str, body: &[u8]) -> Result<(u16, Vec<u8>), BenchError> {
         self.request.clear();
         self.request.extend_from_slice(head.as_bytes());
         // Writing to a `Vec` does not fail.
@@ -120,7 +121,7 @@ impl Connection {
     }
 
     /// An error with the address of the server.
-    pub(crate) fn refused(&self, problem: impl Into<String>) -> BenchError {
+    pub fn refused(&self, problem: impl Into<String>) -> BenchError {
         BenchError::Refused { address: self.address.to_string(), problem: problem.into() }
     }
 

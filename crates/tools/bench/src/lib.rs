@@ -10,7 +10,6 @@ mod adapter;
 mod admin;
 mod balancer;
 mod check;
-pub mod coap;
 mod compare;
 mod error;
 mod frames;
@@ -54,3 +53,16 @@ pub use run::{Load, Rate, Stall, Target, run};
 pub use system::AcceptQueue;
 pub use tickwire::Via;
 pub use traffic::Traffic;
+
+/// The parts from which an extension builds the load generator of its own protocol.
+pub mod parts {
+    pub use crate::{
+        http::Connection,
+        machine::pin_to_core,
+        precise_sleep::{pause, sleep_until, use_precise_timer},
+        probe::Probe,
+        report::{histogram, record, write_rows},
+        schedule::{Schedule, Symbols, unix_us},
+        system::{cpu_seconds, thread_cpu_seconds},
+    };
+}

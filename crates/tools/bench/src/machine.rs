@@ -30,7 +30,7 @@ pub(crate) fn raise_file_limit(wanted: u64) -> Result<(), BenchError> {
 }
 
 /// Runs the calling thread on one CPU core only.
-pub(crate) fn pin_to_core(cpu: usize) -> Result<(), BenchError> {
+pub fn pin_to_core(cpu: usize) -> Result<(), BenchError> {
     let none = || {
         BenchError::Option(format!(
             "CPU core {cpu} is not available; cores are numbered from 0, and `nproc` prints their number"

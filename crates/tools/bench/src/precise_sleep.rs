@@ -14,12 +14,12 @@ use std::{
 const SPIN: Duration = Duration::from_micros(30);
 
 /// Sets the smallest timer slack for the calling thread. Errors are ignored: longer sleeps appear as lateness in the report.
-pub(crate) fn use_precise_timer() {
+pub fn use_precise_timer() {
     let _ = rustix::thread::set_current_timer_slack(NonZeroU64::new(1));
 }
 
 /// Sleeps until `time`. Returns at once if it has passed.
-pub(crate) fn sleep_until(time: Instant) {
+pub fn sleep_until(time: Instant) {
     loop {
         let left = time.saturating_duration_since(Instant::now());
         if left.is_zero() {
@@ -34,6 +34,6 @@ pub(crate) fn sleep_until(time: Instant) {
 
 /// Sleeps.
 #[expect(clippy::disallowed_methods, reason = "the thread does nothing else")]
-pub(crate) fn pause(duration: Duration) {
+pub fn pause(duration: Duration) {
     thread::sleep(duration);
 }

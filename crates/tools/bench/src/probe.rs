@@ -9,7 +9,7 @@ const LAG_BUCKET: &str = "tickwire_delivery_lag_seconds_bucket{";
 
 /// The sources of the measurements.
 #[derive(Debug, Clone)]
-pub(crate) struct Probe {
+pub struct Probe {
     pid: Option<u32>,
     /// The processes of further nodes. `None` for a node that is not on this machine.
     other_pids: Vec<Option<u32>>,
@@ -32,7 +32,7 @@ impl Probe {
     ///
     /// # Errors
     /// If the process `pid` does not exist.
-    pub(crate) fn new(pid: Option<u32>, listens: SocketAddr, admin: Option<&str>) -> Result<Self, BenchError> {
+    pub fn new(pid: Option<u32>, listens: SocketAddr, admin: Option<&str>) -> Result<Self, BenchError> {
         let metrics = admin.map(|admin| {
             let client = admin::http_client(admin).map_err(|error| {
                 BenchError::Option(format!(
@@ -80,12 +80,12 @@ impl Probe {
     }
 
     /// The resident memory at the moment, from the operating system.
-    pub(crate) fn rss(&self) -> Option<u64> {
+    pub fn rss(&self) -> Option<u64> {
         self.plus_other_nodes(system::rss(self.pid?), system::rss)
     }
 
     /// The process whose CPU time is read.
-    pub(crate) fn pid(&self) -> Option<u32> {
+    pub fn pid(&self) -> Option<u32> {
         self.pid
     }
 }

@@ -7,19 +7,19 @@ use std::{fmt, time::Duration};
 use hdrhistogram::Histogram;
 use serde::Serialize;
 
-pub(crate) use self::rows::write_rows;
+pub use self::rows::write_rows;
 use crate::{check::Checks, system::AcceptQueue};
 
 /// The longest latency that can be recorded, in microseconds.
 const LATENCY_MAX_US: u64 = 600_000_000;
 
 /// A histogram of microseconds with three significant digits.
-pub(crate) fn histogram() -> Histogram<u64> {
+pub fn histogram() -> Histogram<u64> {
     Histogram::new_with_bounds(1, LATENCY_MAX_US, 3).expect("the bounds are valid")
 }
 
 /// Records a duration.
-pub(crate) fn record(histogram: &mut Histogram<u64>, value: Duration) {
+pub fn record(histogram: &mut Histogram<u64>, value: Duration) {
     histogram.saturating_record(u64::try_from(value.as_micros()).unwrap_or(u64::MAX).max(1));
 }
 

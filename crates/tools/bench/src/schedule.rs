@@ -9,21 +9,22 @@ use crate::adapter::DueQuote;
 
 /// The schedule of one publisher, without I/O.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Schedule {
+pub struct Schedule {
     /// The time of the first quote, in microseconds since 1970.
-    pub(crate) start_us: i64,
+    pub start_us: i64,
     /// Quotes per second, for all symbols together.
-    pub(crate) rate: u64,
+    pub rate: u64,
     /// How many quotes are due at the same time, at least 1.
-    pub(crate) together: u64,
-    pub(crate) symbols: Symbols,
+    pub together: u64,
+    /// The symbols that get the quotes in turn.
+    pub symbols: Symbols,
     /// The total number of quotes.
-    pub(crate) total: u64,
+    pub total: u64,
 }
 
 /// The symbols of one publisher. Each symbol has only one publisher, so that its quotes stay in order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Symbols {
+pub struct Symbols {
     pub(crate) count: u64,
     first: u64,
     step: u64,
@@ -31,20 +32,20 @@ pub(crate) struct Symbols {
 
 impl Symbols {
     /// Divides the symbols among publishers. Each publisher gets at least one.
-    pub(crate) fn split(symbols: u64, publishers: u64) -> Vec<Self> {
+    pub fn split(symbols: u64, publishers: u64) -> Vec<Self> {
         let step = publishers.clamp(1, symbols.max(1));
         (0..step).map(|first| Self { count: (symbols - first).div_ceil(step), first, step }).collect()
     }
 
     /// The symbol of a quote.
-    pub(crate) fn of(&self, number: u64) -> usize {
+    pub fn of(&self, number: u64) -> usize {
         usize::try_from(self.first + number % self.count.max(1) * self.step).unwrap_or_default()
     }
 }
 
 impl Schedule {
     /// The time when a quote is due, in microseconds from the start.
-    pub(crate) fn due(&self, number: u64) -> u64 {
+    pub fn due(&self, number: u64) -> u64 {
         let first = number - number % self.together;
         u64::try_from(u128::from(first) * 1_000_000 / u128::from(self.rate.max(1))).unwrap_or(u64::MAX)
     }
@@ -65,7 +66,7 @@ impl Schedule {
     }
 
     /// The number of quotes that are due after `elapsed` at an even rate. The publisher completes a full batch.
-    pub(crate) fn due_by(&self, elapsed: Duration) -> u64 {
+    pub fn due_by(&self, elapsed: Duration) -> u64 {
         let micros = elapsed.as_micros();
         let due = micros * u128::from(self.rate) / 1_000_000 + 1;
         u64::try_from(due).unwrap_or(u64::MAX).min(self.total)
@@ -84,7 +85,7 @@ impl Schedule {
 }
 
 /// The current time, in microseconds since 1970.
-pub(crate) fn unix_us() -> i64 {
+pub fn unix_us() -> i64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     i64::try_from(now.as_micros()).unwrap_or(i64::MAX)
 }

@@ -9,12 +9,12 @@ use std::{
 use serde::Serialize;
 
 /// User and system time of all threads of a process (proc(5), `/proc/pid/stat`, fields 14 and 15).
-pub(crate) fn cpu_seconds(pid: u32) -> Option<f64> {
+pub fn cpu_seconds(pid: u32) -> Option<f64> {
     cpu_seconds_in(&format!("/proc/{pid}/stat"))
 }
 
 /// The same for one thread of this process.
-pub(crate) fn thread_cpu_seconds(thread: rustix::thread::Pid) -> Option<f64> {
+pub fn thread_cpu_seconds(thread: rustix::thread::Pid) -> Option<f64> {
     cpu_seconds_in(&format!("/proc/self/task/{}/stat", thread.as_raw_nonzero()))
 }
 

@@ -2,7 +2,6 @@
 
 mod admin;
 mod feeds;
-mod sinks;
 mod storage;
 
 use std::time::{Duration, Instant, SystemTime};
@@ -10,6 +9,7 @@ use std::time::{Duration, Instant, SystemTime};
 use bytes::Bytes;
 use serde_json::json;
 use tickwire_client::{Change, Client, ConnectError, Follow, Options, Ticker};
+use tickwire_pipelines::check::{has_connecting_sink, sink_results};
 
 use self::admin::{AdminPort, Members};
 use crate::{
@@ -95,10 +95,13 @@ async fn test_feeds_and_sinks(args: &Args, admin: &AdminPort, deadline: Instant)
         return Ok(());
     }
 
-    for seen in feeds::probe(admin, deadline).await? {
+    let report = admin.settled_report(deadline, |report| feeds::results(report).any(|it| it.is_err())).await;
+    for seen in all_passed(feeds::results(&report))? {
         args.print_step("feed", &seen)?;
     }
-    for seen in sinks::probe(admin, deadline).await? {
+
+    let report = admin.settled_report(deadline, has_connecting_sink).await;
+    for seen in all_passed(sink_results(&report))? {
         args.print_step("sink", &seen)?;
     }
     Ok(())

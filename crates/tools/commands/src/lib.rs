@@ -2,6 +2,7 @@
 //!
 //! This crate is an internal part of both. Its interface can change in any version.
 
+pub mod bench;
 pub mod check;
 pub mod cluster;
 pub mod config;

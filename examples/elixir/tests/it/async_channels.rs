@@ -98,6 +98,8 @@ async fn waiting_events_of_many_clients_share_the_memory_of_the_node() {
         for _ in 0..16 {
             client.send("note", large.clone()).await;
         }
+        // The node answers this itself, so no later reply has to wait for the events of all clients.
+        client.push("access_token", json!({})).await.unwrap_err();
         clients.push(client);
     }
     assert_eq!(clients[9].push("note", json!(0)).await, Err(json!({"reason": "busy"})));

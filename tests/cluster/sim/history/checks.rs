@@ -2,11 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use tickwire_bars::{BarsQuery, CompactBars, Interval};
 use tickwire_history::keys::{PRICES, series_of};
-use tickwire_market::{
-    Symbol,
-    bars::{BarsQuery, CompactBars, Interval},
-};
+use tickwire_market::Symbol;
 
 use super::{BarDisks, NodeBars, disk::Disk, node::Chart};
 
@@ -89,7 +87,7 @@ impl Checks {
 /// The largest version of each bar.
 fn contents(disk: &Disk) -> BTreeMap<SeriesName, Counts> {
     let mut contents = BTreeMap::<_, Counts>::new();
-    for row in disk.0.lock().values() {
+    for row in disk.rows.lock().values() {
         let (price, symbol) = series_of(&row.key).unwrap();
         for interval in INTERVALS {
             for bar in CompactBars::from_rows(interval, [row.value.clone()]).0.iter() {

@@ -7,7 +7,8 @@ mod retention;
 
 use std::sync::Arc;
 
-use tickwire_market::{HistoryMutation, Quote, QuoteFields, Symbol, TradeTerms, bars::Interval};
+use tickwire_bars::{HistoryMutation, Interval};
+use tickwire_market::{Quote, QuoteFields, Symbol, TradeTerms};
 use tickwire_pubsub::Members as _;
 
 use self::checks::Checks;
@@ -31,6 +32,9 @@ const FOUND: &[Found<HistoryMutation>] = &[
 const NAMES: [&str; 3] = ["a", "b", "c"];
 
 const FAULTS: usize = 10;
+
+/// So few that charts need the disks. Only the hours cover a whole run, because days are rebuilt from them.
+const FEW_BARS: [usize; 7] = [20, 20, 20, 20, 20, 4_000, 183];
 
 /// A day in 2024, long before the clocks of the nodes.
 const FIRST_DAY_US: i64 = 20_000 * Interval::Day.micros();
@@ -112,7 +116,7 @@ impl Run<'_> {
         let kind = self.world.random.u8(..8);
 
         if !self.world.is_running(name) {
-            if kind == 0 && self.hardship == Hardship::AnyTime && self.disks.storage == Storage::Folders {
+            if kind == 0 && self.hardship == Hardship::AnyTime && self.disks.storage == Some(Storage::Folders) {
                 self.lose_disk(name);
             }
             self.start(name).await;
@@ -135,7 +139,7 @@ impl Run<'_> {
     fn lose_disk(&mut self, name: &str) {
         self.world.shared.log(&format!("{name} loses its disk"));
         self.world.shared.disks().wipe(name);
-        self.disks.of(name).0.lock().clear();
+        self.disks.of(name).rows.lock().clear();
         self.disks.lost.lock().insert(name.to_owned());
         self.checks.saved.remove(name);
     }
@@ -163,7 +167,7 @@ impl Run<'_> {
 
 fn run(seed: u64, storage: Storage, hardship: Hardship) -> u64 {
     World::run(seed, async |world| {
-        let disks = Arc::new(BarDisks::new(storage));
+        let disks = Arc::new(BarDisks::new(Some(storage), FEW_BARS));
         world.save_values(storage);
         world.bar_disks = Some(Arc::clone(&disks));
         world.has_exact_clocks = hardship == Hardship::SavedFirst;

@@ -4,27 +4,22 @@ use std::{sync::Arc, time::Duration};
 
 use futures_util::{
     FutureExt as _,
-    future::{BoxFuture, join3},
+    future::{BoxFuture, join4},
 };
-use tickwire_history::{Acquisition, BarChanges, Extent, Host, query_for_stores, read_history, save_changes};
-use tickwire_market::{
-    Clock, Market, MarketSeams, Symbol,
-    bars::{BarPrice, Bars, BarsConfig, BarsQuery, CompactBars, TradeBar},
-    stepped_bars,
+use tickwire_bars::{Bar, BarPrice, BarSeries, Bars, BarsConfig, BarsQuery, CompactBars, TradeBar, stepped_bars};
+use tickwire_history::{
+    Acquisition, BarChanges, Extent, Host, SeriesSaves, query_for_stores, read_history, save_changes,
 };
+use tickwire_market::{Clock, Market, MarketSeams, Symbol};
 use tickwire_pubsub::requests::{Handlers, PeerClient};
 use tickwire_store::Store;
-use tokio::time::sleep;
+use tokio::{sync::Notify, time::sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::BarDisks;
 use crate::disks::Storage;
 
 const STEP_INTERVAL: Duration = Duration::from_millis(50);
-const SAVE_INTERVAL: Duration = Duration::from_millis(100);
-
-/// So few that charts need the disks. Only the hours cover a whole run, because days are rebuilt from them.
-const BARS_IN_MEMORY: [usize; 7] = [20, 20, 20, 20, 20, 4_000, 183];
 
 pub(crate) struct NodeBars {
     pub(super) acquisition: Arc<Acquisition>,
@@ -34,21 +29,25 @@ pub(crate) struct NodeBars {
     peers: PeerClient,
     clock: Clock,
     /// A node makes one save at a time.
-    saving: tokio::sync::Mutex<()>,
+    saves: tokio::sync::Mutex<(SeriesSaves<Bar>, SeriesSaves<TradeBar>)>,
+    values_saved: Notify,
+    market: Market,
 }
 
 /// What a reader gets.
-pub(super) struct Chart {
-    pub(super) bars: CompactBars,
+pub(crate) struct Chart {
+    pub(crate) bars: CompactBars,
     pub(super) names_missing_node: bool,
     pub(super) has_all_stores: bool,
 }
 
 impl NodeBars {
-    /// Adds both series to the taps of a market.
-    pub(crate) fn series(seams: &mut MarketSeams) -> (Bars, Bars<TradeBar>) {
-        let (mid, trades) = stepped_bars(&BarsConfig { bars: BARS_IN_MEMORY, is_saved: true, ..BarsConfig::default() });
-        seams.taps = vec![Arc::new(mid.clone()), Arc::new(trades.clone())];
+    /// Gives a market both series instead of its taps.
+    pub(crate) fn series(disks: &BarDisks, seams: &mut MarketSeams) -> (Bars, Bars<TradeBar>) {
+        let is_saved = disks.storage.is_some();
+        let (mid, trades) = stepped_bars(&BarsConfig { bars: disks.bars_in_memory, is_saved, ..BarsConfig::default() });
+        seams.bars = Some(BarSeries { mid: mid.clone(), trades: trades.clone() });
+        seams.taps.clear();
         (mid, trades)
     }
 
@@ -60,10 +59,19 @@ impl NodeBars {
         clock: &Clock,
         handlers: &mut Handlers,
     ) -> Arc<Self> {
-        let acquisition = Arc::new(Acquisition::new(market.clone(), peers.clone(), mid.clone(), trades.clone(), true));
-        let (peers, clock) = (peers.clone(), clock.clone());
-        let bars =
-            Arc::new(Self { acquisition, mid, trades, disks, peers, clock, saving: tokio::sync::Mutex::default() });
+        let is_saved = disks.storage.is_some();
+        let acquisition = Acquisition::new(market.clone(), peers.clone(), mid.clone(), trades.clone(), is_saved);
+        let bars = Arc::new(Self {
+            acquisition: Arc::new(acquisition),
+            saves: (SeriesSaves::new(mid.clone()), SeriesSaves::new(trades.clone())).into(),
+            mid,
+            trades,
+            disks,
+            peers: peers.clone(),
+            clock: clock.clone(),
+            values_saved: Notify::new(),
+            market: market.clone(),
+        });
         bars.acquisition.register(bars.clone(), handlers);
         bars
     }
@@ -78,11 +86,25 @@ impl NodeBars {
         };
         let save = async {
             loop {
-                sleep(SAVE_INTERVAL).await;
+                self.values_saved.notified().await;
                 self.save(Extent::Due).await;
             }
         };
-        ended.run_until_cancelled(join3(build, save, self.acquisition.run(&*self))).await;
+        let days = self.market.check_summaries(&self.mid, &self.trades, |symbol| self.acquisition.answers_for(symbol));
+        ended.run_until_cancelled(join4(build, save, days, self.acquisition.run(&*self))).await;
+    }
+
+    /// Collects the changed bars, unless a save is under way. As in a real node, they are saved after the values.
+    pub(crate) fn collect(&self) {
+        if let Ok(mut saves) = self.saves.try_lock() {
+            let now_us = self.clock.now().unix_us;
+            saves.0.collect(&self.acquisition, now_us, Extent::Due);
+            saves.1.collect(&self.acquisition, now_us, Extent::Due);
+        }
+    }
+
+    pub(crate) fn save_collected(&self) {
+        self.values_saved.notify_one();
     }
 
     pub(crate) async fn save_last(&self) {
@@ -90,17 +112,24 @@ impl NodeBars {
     }
 
     async fn save(&self, extent: Extent) {
-        let _turn = self.saving.lock().await;
+        let Some(store) = self.store() else { return };
+        let (mid, trades) = &mut *self.saves.lock().await;
         let now_us = self.clock.now().unix_us;
         let mut unsaved = BarChanges::default();
-        unsaved.add(BarPrice::Mid, self.acquisition.take_unsaved(&self.mid, now_us, extent));
-        unsaved.add(BarPrice::Trade, self.acquisition.take_unsaved(&self.trades, now_us, extent));
+        if extent == Extent::Last {
+            mid.take_last(&self.acquisition, now_us, &mut unsaved);
+            trades.take_last(&self.acquisition, now_us, &mut unsaved);
+        } else {
+            mid.take(&mut unsaved);
+            trades.take(&mut unsaved);
+        }
 
-        save_changes(&*self.store().unwrap(), unsaved.changes, unsaved.unread).await.unwrap();
+        save_changes(&*store, unsaved.changes, unsaved.unread).await.unwrap();
+        trades.confirm(true);
     }
 
     /// Reads the memory of this node, and if necessary the disks of the nodes that it sees.
-    pub(super) async fn chart(&self, symbol: &Symbol, price: BarPrice, query: BarsQuery) -> Chart {
+    pub(crate) async fn chart(&self, symbol: &Symbol, price: BarPrice, query: BarsQuery) -> Chart {
         let recent = match price {
             BarPrice::Mid => self.acquisition.read(&self.mid, symbol, query),
             BarPrice::Trade => self.acquisition.read(&self.trades, symbol, query),
@@ -125,15 +154,15 @@ impl NodeBars {
 
 impl Host for NodeBars {
     fn has_store(&self) -> bool {
-        true
+        self.disks.storage.is_some()
     }
 
     fn is_shared(&self) -> bool {
-        self.disks.storage == Storage::Shared
+        self.disks.storage == Some(Storage::Shared)
     }
 
     fn store(&self) -> Option<Arc<dyn Store>> {
-        Some(self.disks.of(&self.peers.local().name))
+        self.has_store().then(|| self.disks.of(&self.peers.local().name) as _)
     }
 
     fn lacks_stores(&self) -> bool {

@@ -2,13 +2,11 @@
 
 use std::{sync::Arc, time::Duration};
 
+use tickwire_bars::{BarAges, BarPrice, BarsQuery, Interval};
 use tickwire_history::{Lifetime, SavedSymbols, Search, expire, read_history};
-use tickwire_market::{
-    Moment,
-    bars::{BarAges, BarPrice, BarsQuery, Interval},
-};
+use tickwire_market::Moment;
 
-use super::{BarDisks, FIRST_DAY_US, record, symbols};
+use super::{BarDisks, FEW_BARS, FIRST_DAY_US, record, symbols};
 use crate::{disks::Storage, world::World};
 
 const DAY: Duration = Duration::from_hours(24);
@@ -16,8 +14,9 @@ const DAY: Duration = Duration::from_hours(24);
 #[test]
 fn bars_of_a_quiet_symbol_expire_by_their_own_ages() {
     World::run(0, async |world| {
-        let disks = Arc::new(BarDisks::new(Storage::Folders));
+        let disks = Arc::new(BarDisks::new(Some(Storage::Folders), FEW_BARS));
         world.bar_disks = Some(Arc::clone(&disks));
+        world.save_values(Storage::Folders);
         world.start("a");
         world.wait_until_ready().await;
 
@@ -49,8 +48,9 @@ fn bars_of_a_quiet_symbol_expire_by_their_own_ages() {
 #[test]
 fn usual_search_finds_only_the_symbols_with_new_bars() {
     World::run(0, async |world| {
-        let disks = Arc::new(BarDisks::new(Storage::Folders));
+        let disks = Arc::new(BarDisks::new(Some(Storage::Folders), FEW_BARS));
         world.bar_disks = Some(Arc::clone(&disks));
+        world.save_values(Storage::Folders);
         world.start("a");
         world.wait_until_ready().await;
 

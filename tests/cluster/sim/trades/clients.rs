@@ -214,7 +214,7 @@ impl Clients {
             let newest = self.position_of(symbol).await;
             let sent = self.sent.get();
             assert!(newest.1 <= sent, "a trade of {symbol} counts twice: {} of {sent}", newest.1);
-            assert!(newest.1 == sent || self.may_lose.get(), "{symbol} has only {} of {sent} trades", newest.1);
+            assert!(newest.1 == sent, "{symbol} has only {} of {sent} trades", newest.1);
             for name in 0..READERS_PER_SYMBOL {
                 let read = self.readers.borrow().get(&(symbol.clone(), name)).cloned();
                 assert_eq!(read.as_ref(), Some(&newest), "a reader of {symbol} has stopped at an earlier trade");

@@ -2,14 +2,20 @@
 //! and they can see any loss.
 
 pub(crate) mod clients;
-mod split;
+mod commits;
+mod exact;
 
 use std::time::Duration;
 
-use tickwire_market::{Quote, QuoteFields, Symbol, TradeAction, TradeMutation, TradeTerms, TradesConfig};
+use tickwire_bars::TradeMutation;
+use tickwire_market::{Quote, QuoteFields, Symbol, TradeAction, TradeTerms, TradesConfig};
 use tickwire_pubsub::Lane;
 
-use self::{clients::Clients, split::split};
+use self::{
+    clients::Clients,
+    commits::silent_keeper,
+    exact::{partitions, single_faults_with_a_database, single_faults_with_folders},
+};
 use crate::{
     any_seed::try_all,
     mutations::{Found, check_found},
@@ -19,12 +25,18 @@ use crate::{
 const FOUND: &[Found<TradeMutation>] = &[
     (TradeMutation::TradesNotHandedOver, rolling_restart, 0, "without a crash"),
     (TradeMutation::HorizonNotSent, rolling_restart, 0, "counts twice"),
-    (TradeMutation::TradesNotReplicated, crash, 0, "counts twice"),
     (TradeMutation::EpochContinuedAfterCrash, crash, 0, "hides the crash"),
     (TradeMutation::MissingTradesSkipped, lost_messages, 0, "leaves out"),
     (TradeMutation::QuietSymbolUnchecked, lost_messages, 0, "has stopped at"),
-    (TradeMutation::OverlapKept, split, 0, "after the split"),
     (TradeMutation::EarlierTradesNotReplicated, crash_after_rolling_restart, 0, "cannot be cancelled"),
+    (TradeMutation::EarlyAnswer, silent_keeper, 0, "an uncommitted trade is acknowledged"),
+    (TradeMutation::EarlyDuplicate, silent_keeper, 0, "the duplicate"),
+    (TradeMutation::EarlySave, silent_keeper, 0, "is saved"),
+    (TradeMutation::ReplaySkipsFirst, single_faults_with_folders, 0, "not exact"),
+    (TradeMutation::ArchiveAheadOfHead, single_faults_with_a_database, 0, "not exact"),
+    (TradeMutation::SurveySkipped, single_faults_with_a_database, 4, "not exact"),
+    (TradeMutation::ForkDropped, partitions, 0, "unknown_trade"),
+    (TradeMutation::ForkCountsTwice, partitions, 0, "counts twice"),
 ];
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
@@ -85,14 +97,13 @@ fn lost_messages(seed: u64) -> u64 {
     })
 }
 
-/// An owner crashes. In half of the runs, its replica node has all trades by then, and none may count twice.
+/// An owner crashes. Readers may have seen trades that were not acknowledged, so a new epoch begins.
 fn crash(seed: u64) -> u64 {
     with_clients(seed, 2_000, async |world, clients| {
         world.advance(600..800).await;
         let is_replicated = seed % 8 < 4;
         if is_replicated {
             clients.pause().await;
-            world.advance(1_000..1_100).await;
         }
         let symbol = &clients.symbols()[0];
         let owner = world.node("a").unwrap().market.owner_elsewhere(symbol);
@@ -139,11 +150,6 @@ fn cancellation(symbol: &Symbol, id: u64) -> Quote {
 }
 
 #[test]
-fn any_seed_trades_of_both_sides_of_a_split_count_once() {
-    try_all(split);
-}
-
-#[test]
 fn any_seed_trades_count_once_in_a_rolling_restart() {
     try_all(rolling_restart);
 }
@@ -165,6 +171,5 @@ fn any_seed_new_replica_nodes_get_the_earlier_trades() {
 
 #[test]
 fn simulator_finds_each_mutation_of_trades() {
-    let without_effect = [TradeMutation::CorrectionSentToOlderNode, TradeMutation::TradesLeftToOlderNode];
-    check_found(FOUND, &Vec::from_iter(TradeMutation::ALL.iter().copied().filter(|it| !without_effect.contains(it))));
+    check_found(FOUND, TradeMutation::ALL);
 }

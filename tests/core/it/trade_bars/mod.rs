@@ -1,6 +1,7 @@
 //! Bars of trades in clusters of real processes: drains, crashes and restarts.
 
 mod databases;
+mod exact;
 mod recorded;
 
 use std::{path::Path, time::SystemTime};
@@ -100,34 +101,6 @@ async fn minutes_add_up_to_their_day_through_restarts_and_corrections() {
     expect_bars(&cluster.nodes[0], "1m", &["2 1 2", "4 0.5 2.0", "3 300 900"]).await;
     expect_bars(&cluster.nodes[1], "1d", &["4 301.5 904.0"]).await;
     cluster.assert_no_errors();
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn volume_that_a_crash_has_lost_shows_as_a_gap() {
-    let mut cluster = Cluster::start(Plan::new(3).with(&["market.attract_max=0"])).await;
-    let minute = first_minute();
-    trade(&cluster.nodes[0], json!({"trade": 1, "last": "2", "last_size": "1", "ts": minute})).await;
-    expect_bars(&cluster.nodes[0], "1m", &["2 1 2"]).await;
-    // Only a node that knows of an owner can mark a gap. An owner's answer follows its claim in the same lane.
-    for node in &cluster.nodes {
-        for index in 0..SYMBOLS {
-            eventually("the node knows the owner", async || node.get(&format!("/v1/quotes/S{index}")).await).await;
-        }
-    }
-    let owner = busiest_owner(&cluster).await;
-    cluster.nodes[owner].kill().await;
-    cluster.agree().await;
-    let node = &cluster.nodes[(owner + 1) % 3];
-    trade(node, json!({"trade": 2, "last": "2", "last_size": "20", "ts": minute + 1})).await;
-    let mut lost = 0;
-    for index in 0..SYMBOLS {
-        let has_second_trade =
-            async || bars(node, &format!("S{index}"), "1m").await.pop().filter(|bar| bar["volume"] != "1");
-        let bar = eventually("the second trade is in its bar", has_second_trade).await;
-        assert_eq!(bar["volume"], if bar["gap"] == true { "20" } else { "21" }, "{bar}");
-        lost += usize::from(bar["gap"] == true);
-    }
-    assert!(lost > 0);
 }
 
 /// The index of the node that has built bars from the most trades.

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, path::Path};
 
 use serde_json::Value;
-use tickwire_market::bars::Interval;
+use tickwire_bars::Interval;
 use tickwire_tests::{
     Signal,
     cluster::{Cluster, Node},

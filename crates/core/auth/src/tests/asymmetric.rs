@@ -2,10 +2,14 @@
 
 use std::path::{Path, PathBuf};
 
-use super::super::jwks::{Jwks, JwksOrigin};
-use super::super::key::VerifyKey;
-use super::super::pem;
-use super::*;
+use super::{
+    super::{
+        jwks::{Jwks, JwksOrigin},
+        key::VerifyKey,
+        pem,
+    },
+    *,
+};
 
 /// The keys exist only for these tests. Another implementation has signed `tokens.json`.
 pub(super) fn file(name: &str) -> PathBuf {
@@ -168,6 +172,16 @@ fn unusable_key_files_are_explained() {
         pem::public_keys(format!("{}{}", text("rsa.pub.pem"), text("p256.pub.pem")).as_bytes()).unwrap().len(),
         2
     );
+}
+
+#[test]
+fn joined_files_of_keys_may_each_have_a_byte_order_mark() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, format!("\u{feff}{}\u{feff}{}", text("rsa.pub.pem"), text("p256.pub.pem"))).unwrap();
+
+    let contents = crate::files::read_key_file(file.path()).unwrap();
+
+    assert_eq!(pem::public_keys(&contents).unwrap().len(), 2);
 }
 
 /// A truncated or changed key file causes an error or results in another key, but never in a panic.

@@ -209,7 +209,7 @@ async fn trade_after_a_reconnect_marks_a_gap_if_ids_are_missing() {
     let run = Run::start(&venue.url(), |config| config.silence = Duration::from_secs(60));
     eventually("all trades", || run.sink.count() == 4).await;
     let gaps: Vec<_> = run.sink.taken().iter().map(|trade| trade.trade().unwrap().follows_gap).collect();
-    assert_eq!(gaps, [false, false, true, false]);
+    assert_eq!(gaps, [true, false, true, false]);
     run.stop().await;
 }
 

@@ -10,10 +10,8 @@ use futures_util::{
     future::BoxFuture,
     stream::{self, BoxStream},
 };
-use tickwire_market::{
-    TapUpdate, UpdateTap as _,
-    bars::{BarPrice, BarPrices, BarsConfig, BarsQuery, BarsWorkers, Interval},
-};
+use tickwire_bars::{BarPrice, BarPrices, BarsConfig, BarsQuery, BarsWorkers, Interval};
+use tickwire_market::{TapUpdate, UpdateTap as _};
 use tickwire_pubsub::Stamp;
 use tickwire_store::{Change, Committed, Status};
 

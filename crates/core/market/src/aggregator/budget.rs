@@ -2,13 +2,14 @@
 
 use std::sync::{
     Arc,
-    atomic::{AtomicBool, AtomicUsize, Ordering},
+    atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering},
 };
 
+use tickwire_bars::DueSymbols;
 use tickwire_quotes::BookBudget;
 use tokio::sync::Notify;
 
-use crate::{Rejection, acquired::AcquiredSymbols, summary::due::DueSummaries};
+use crate::{Rejection, acquired::AcquiredSymbols};
 
 /// The number of symbols that all shards together may still add, and the memory for their books.
 #[derive(Debug)]
@@ -19,7 +20,17 @@ pub(crate) struct SymbolBudget {
     pub(crate) is_memory_full: AtomicBool,
     pub(crate) books: Arc<BookBudget>,
     pub(crate) acquired: AcquiredSymbols,
-    pub(crate) due_summaries: Arc<DueSummaries>,
+    /// The symbols whose summaries must be compared with their daily bars.
+    pub(crate) due_summaries: Arc<DueSymbols>,
+    /// The symbols whose bars of trades must be brought in line with their ledgers.
+    pub(crate) due_bars: Arc<DueSymbols>,
+    /// Wake the tasks that commit trades to other nodes and to the store.
+    pub(crate) append_due: Notify,
+    pub(crate) log_due: Notify,
+    /// Wakes the task that asks other nodes for their copies of trades.
+    pub(crate) survey_due: Notify,
+    /// When the newest of the restored values was saved.
+    pub(crate) last_saved_us: AtomicI64,
     /// Wakes the task that reports changed symbols to their followers.
     pub(crate) changed: Notify,
 }
@@ -33,6 +44,11 @@ impl SymbolBudget {
             books: Arc::default(),
             acquired: AcquiredSymbols::default(),
             due_summaries: Arc::default(),
+            due_bars: Arc::default(),
+            append_due: Notify::new(),
+            log_due: Notify::new(),
+            survey_due: Notify::new(),
+            last_saved_us: AtomicI64::new(i64::MIN),
             changed: Notify::new(),
         }
     }

@@ -3,12 +3,12 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use tickwire_bars::BarPrice;
 use tickwire_quotes::{InputAge, RecordOrigin};
 
 use super::{Aggregator, Applied, RefusedPrice};
 use crate::{
     Moment, Quote, Rejection, Sides,
-    bars::BarPrice,
     caveats::{Caveats, ValueRecency},
     halt::TradingState,
     ownership::{SymbolReplica, wire::decode_stored},

@@ -2,14 +2,14 @@
 
 use std::ops::RangeInclusive;
 
+use tickwire_bars::{BarPrice, Interval, SinglePrice, sessions::SymbolSession};
+use tickwire_calendar::AUCTION_REACH_US;
 use tickwire_quotes::{Auction, NamedFields};
+use tickwire_timing::event_us;
 
 use super::{Aggregator, Applied, liveness::Parts, originals::ChangedMinutes};
 use crate::{
     Decimal, Moment, OutOfOrder, Quote, Rejection, Symbol, TapTrade, TradeEffect,
-    bars::{BarPrice, Interval, SinglePrice, sessions::SymbolSession},
-    calendar::AUCTION_REACH_US,
-    clock::event_us,
     dedupe::IdOutcome,
     summary::{Addition, DayRules, Remembered, StatedAt, StatementDays, Summary, TradePart, from_bars::BarCheck},
     trades::{Booking, Ledger},
@@ -207,8 +207,8 @@ impl Remembered for LedgerTrades<'_> {
 impl OwnDay {
     /// Adds or removes the trades of a booking.
     #[inline]
-    pub(super) fn book(&mut self, booking: &Booking, record: &Quote, ledger: &Ledger, now: Moment) {
-        let Booking { change, auction, is_last_changed } = booking;
+    pub(super) fn book(&mut self, booking: &Booking, ledger: &Ledger, now: Moment) {
+        let Booking { change, auction, is_last_changed, follows_gap, is_timed } = booking;
         if !self.has_trade_series {
             return;
         }
@@ -216,9 +216,9 @@ impl OwnDay {
         let is_new = change.removed.is_none();
         match change.added.and_then(|trade| place_trade(&mut self.session, trade, auction.added, now.unix_us)) {
             Some(added) => {
-                let is_timed = is_new && record.ts().is_some();
+                let is_timed = is_new && *is_timed;
                 let new = Addition { is_newest: is_new && *is_last_changed, is_timed, ..added };
-                if record.trade().is_some_and(|terms| terms.follows_gap) {
+                if *follows_gap {
                     self.summary.note_missing(BarPrice::Trade, new.day, new.ts, now.unix_us);
                 }
                 self.add(BarPrice::Trade, &new);
@@ -310,7 +310,7 @@ impl Aggregator {
         fields: &NamedFields,
         now: Moment,
     ) -> Result<Applied, Rejection> {
-        if self.has_accepted_id(slot, record) || self.has_accepted_number(slot, record) {
+        if self.is_repeated(slot, record) {
             return Ok(Applied::Duplicate);
         }
 

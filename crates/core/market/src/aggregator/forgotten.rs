@@ -35,7 +35,7 @@ impl Aggregator {
         let had_replica = self.directory.as_mut().is_some_and(|directory| directory.forget(forgotten));
         let is_covered = self.state(&forgotten.symbol).is_some_and(|state| state.is_covered_by(forgotten));
         if is_covered || (had_replica && self.state(&forgotten.symbol).is_none()) {
-            self.trades.remove(&forgotten.symbol);
+            self.forget_trades(&forgotten.symbol);
         }
         if self.directory.is_none() {
             // Without a cluster, the next quote of the symbol continues the epoch of the shard. The removal must not cover that epoch.

@@ -3,6 +3,7 @@
 use std::{cmp::Ordering, collections::BTreeMap};
 
 use hashbrown::HashSet;
+use tickwire_bars::TradeMutation;
 use tickwire_faults::{Mutation, mutated};
 use tickwire_pubsub::{MemberState, NodeId};
 
@@ -14,7 +15,7 @@ use super::{
     symbol::{Ownership, Publishers},
 };
 use crate::{
-    Moment, TakeoverMutation, TradeMutation,
+    Moment, TakeoverMutation,
     dedupe::HandedId,
     ownership::{Arrivals, Claim, HandoverState, SymbolReplica},
     publication::Publications,
@@ -46,8 +47,8 @@ impl Aggregator {
             if self.is_withheld(&symbol) && !mutated(TakeoverMutation::WithheldSymbolHandedOver) {
                 continue;
             }
-            if self.recovery.unknown_before(&symbol).is_some() {
-                // The next owner would not wait for the saved trades.
+            if self.recovery.unknown_before(&symbol).is_some() || self.has_unsettled_trades(&symbol) {
+                // The next owner would not wait for the saved trades, or mark the lost ones.
                 unchecked.push(symbol);
                 continue;
             }
@@ -69,6 +70,7 @@ impl Aggregator {
         let mut released = BTreeMap::<NodeId, Vec<HandoverState>>::new();
         for (Destination { node: owner, attracts }, slot) in leaving {
             let trades = self.own_trades(slot).map(|trades| trades.ledger.all());
+            self.leave_trades(slot);
             let state = self.remove(slot);
             let handovers = state.ownership.handovers + 1;
             if let Some(directory) = &mut self.directory {
@@ -115,14 +117,13 @@ impl Aggregator {
         }
 
         // The new state uses the capacity of the replaced one. No other shard may take this capacity in between.
-        let replaced = self.index.get(&symbol).copied().map(|slot| self.remove_keeping_budget(slot).replica());
+        let replaced = self.index.get(&symbol).copied().map(|slot| {
+            self.leave_trades(slot);
+            self.remove_keeping_budget(slot).replica()
+        });
         if replaced.is_none() && self.budget.take().is_err() {
             return false;
         }
-        if let Some(replaced) = &replaced {
-            self.give_up_trades(replaced);
-        }
-
         let kept = self.directory.as_mut().and_then(|directory| directory.take_replica(&symbol));
         let slot = self.restore(handover, now, out);
         let state = &mut self.symbols[slot as usize];
@@ -196,9 +197,7 @@ impl Aggregator {
         self.ring_bytes += state.stream.ring().bytes();
         let slot = self.insert(state);
         self.resume_summary(slot, &newest);
-        if let Some(all) = trades {
-            self.resume_trades(slot, all, now);
-        }
+        self.resume_trades(slot, trades, now);
 
         let state = &self.symbols[slot as usize];
         let serial = state.publishers.serial;

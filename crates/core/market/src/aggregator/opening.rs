@@ -57,12 +57,13 @@ impl Aggregator {
         }
 
         let may_lack_past = is_taken_over || self.recovery.is_unloaded() || self.recovery.awaits_folders();
+        let may_lack_trades = replica.as_ref().map_or(had_owner, |replica| replica.value.last_ts.is_some());
         let epoch = self.directory.as_ref().map_or(self.epoch, |directory| directory.open_epoch(now));
         let mut state = SymbolState::new(
             symbol.clone(),
             Liveness::unquoted(now, self.opened.unix_us),
             Stream::new(symbol, Stamp { epoch, seq: 0 }, Ring::default()),
-            Ownership { resumes: may_lack_past, may_lack_past, ..Ownership::default() },
+            Ownership { resumes: may_lack_past, may_lack_past, may_lack_trades, ..Ownership::default() },
             &self.rules,
         );
         if let Some(replica) = &replica {
@@ -73,7 +74,9 @@ impl Aggregator {
         if is_taken_over {
             self.inherit_summary(slot, replica.as_ref(), had_owner, now);
             self.withhold(slot, now);
+            self.begin_survey(symbol, now);
         }
+        self.inherit_trades(slot, now);
         self.note_summary_change(slot);
 
         // Clients that joined before the first quote were given another epoch.

@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use tickwire_bars::{BarPrice, Interval};
 use tickwire_faults::mutated;
 use tickwire_pubsub::Stamp;
 use tickwire_quotes::{DELAY_MIN, InputAge, Notice, Recency, RecordKind};
@@ -13,7 +14,6 @@ use tickwire_quotes::{DELAY_MIN, InputAge, Notice, Recency, RecordKind};
 use super::{Aggregator, SymbolState};
 use crate::{
     Moment, Quote, QuoteFields, Symbol, TapTrade, Tick,
-    bars::{BarPrice, Interval},
     delays::{
         CopyMutation, Delays,
         closed_bars::{Progress, SeriesProgress},
@@ -131,7 +131,7 @@ impl Aggregator {
     fn checkpoint(&self, state: &SymbolState, now: Moment) -> Option<Vec<Tick>> {
         let changed_us = self.changed_us(state)?.min(now.unix_us);
         let mut replica = SymbolReplica { marks: Default::default(), ..state.replica() };
-        replica.value.ts = replica.value.ts.map(|ts| crate::clock::event_us(ts, replica.accepted.unix_us));
+        replica.value.ts = replica.value.ts.map(|ts| tickwire_timing::event_us(ts, replica.accepted.unix_us));
 
         let fields = QuoteFields { ts: Some(changed_us.max(1)), ..QuoteFields::new(state.symbol.clone()) };
         let record = Quote::new_checkpoint(fields, &encode_stored(&replica, now)).ok()?;

@@ -16,14 +16,7 @@ use crate::{
     ownership::{Claim, ClaimMessage, ClaimOutcome, Directory, Freshness, Owner, SymbolReplica},
     publication::Publications,
     summary::wire::EncodedSummary,
-    trades::{Ledger, Tenure},
 };
-
-/// After this many earlier trades of all shards for new replica nodes, further symbols wait for the next round.
-const COPIED_TRADES_MAX: usize = 10_000;
-
-/// The rounds without such trades after a link was full.
-const COPY_PAUSE_ROUNDS: u32 = 20;
 
 /// The effects of a claim by another node.
 #[derive(Debug)]
@@ -133,63 +126,33 @@ impl Aggregator {
         claimed.iter().filter_map(|symbol| Some(self.state(symbol)?.claim_message(directory.local()))).collect()
     }
 
-    /// The values that changed since the last call, each with a replica node that must receive it. With `repeats_trades`, each has the
-    /// newest trades of its symbol, even if they were sent before.
+    /// The values that changed since the last call, each with a replica node that must receive it.
     pub(crate) fn take_due_replicas(&mut self) -> Vec<(NodeId, SymbolReplica)> {
-        self.trades.copy_pause = self.trades.copy_pause.saturating_sub(1);
-        let budget = if self.trades.copy_pause > 0 { 0 } else { COPIED_TRADES_MAX / self.config.shards.max(1) };
-
         let next_round = Vec::with_capacity(self.replicas_due.len());
         let due = std::mem::replace(&mut self.replicas_due, next_round);
-        self.take_replicas(due, budget)
-    }
-
-    /// The same between two rounds, for the symbols with new trades.
-    pub(crate) fn take_replicas_with_trades(&mut self) -> Vec<(NodeId, SymbolReplica)> {
-        let has_new_trades = |symbol: &mut Symbol| self.trades.get(symbol).is_some_and(Ledger::has_unreplicated);
-        let due = self.replicas_due.extract_if(.., has_new_trades).collect();
-        self.take_replicas(due, 0)
-    }
-
-    /// `budget` is the number of earlier trades that new replica nodes may get.
-    fn take_replicas(&mut self, due: Vec<Symbol>, mut budget: usize) -> Vec<(NodeId, SymbolReplica)> {
         let mut replicas = Vec::with_capacity(due.len());
         self.preload_values(&due);
+
         for symbol in due {
             let Some(&slot) = self.index.get(&symbol) else { continue };
-            let mut trades = self.take_unreplicated(slot);
+            // A summary must not count trades that its node lacks. The next append brings the value with them.
+            let lacks_trades = self.own_trades(slot).is_some_and(|trades| !trades.is_replicated());
             let state = &mut self.symbols[slot as usize];
             state.replica_due.leave();
-            let Some(directory) = self.directory.as_ref().filter(|_| !mutated(Mutation::NoCopies)) else { continue };
-            let mut nodes =
-                directory.replica_nodes(&symbol).take(if mutated(Mutation::OneHeir) { 1 } else { 2 }).peekable();
-            let mut ledger = trades.as_ref().and_then(|_| self.trades.get_mut(&symbol));
-            if let Some(ledger) = &mut ledger {
-                ledger.copied_to.retain(|node| directory.replica_nodes(&symbol).any(|other| other == node));
-            }
-            let mut is_incomplete = false;
-            while let Some(node) = nodes.next() {
-                let mut trades = if nodes.peek().is_some() { trades.clone() } else { trades.take() };
-                if let (Some(ledger), Some(run)) = (&mut ledger, &mut trades) {
-                    is_incomplete |= !ledger.complete_copy(node, run, &mut budget);
-                }
-                replicas.push((node.clone(), SymbolReplica { trades, ..state.replica() }));
-            }
-            if is_incomplete {
+            if lacks_trades {
                 state.mark_replica_due(&mut self.replicas_due);
+                continue;
             }
+
+            let Some(directory) = self.directory.as_ref().filter(|_| !mutated(Mutation::NoCopies)) else { continue };
+            let nodes = directory.replica_nodes(&symbol).take(if mutated(Mutation::OneHeir) { 1 } else { 2 });
+            replicas.extend(nodes.map(|node| (node.clone(), state.replica())));
         }
         replicas
     }
 
     /// Schedules another replica of this symbol, because a replica node did not receive the last one.
-    pub(crate) fn mark_replica_lost(&mut self, symbol: &Symbol, replica_node: &NodeId) {
-        self.trades.copy_again(symbol, replica_node);
-        self.trades.copy_pause = COPY_PAUSE_ROUNDS;
-        self.mark_replica_due(symbol);
-    }
-
-    fn mark_replica_due(&mut self, symbol: &Symbol) {
+    pub(crate) fn mark_replica_due(&mut self, symbol: &Symbol) {
         if let Some(&slot) = self.index.get(symbol) {
             self.symbols[slot as usize].mark_replica_due(&mut self.replicas_due);
         }
@@ -199,7 +162,6 @@ impl Aggregator {
     pub(crate) fn mark_replicas_due_for(&mut self, replica_node: &NodeId) {
         let Some(directory) = &self.directory else { return };
         for (_, state) in &mut self.symbols {
-            self.trades.copy_again(&state.symbol, replica_node);
             if !state.replica_due.is_queued()
                 && directory.replica_nodes(&state.symbol).any(|other| other == replica_node)
             {
@@ -265,10 +227,12 @@ impl Aggregator {
     /// Applies a new view of the cluster. Takes over symbols that lost their owner, and finds the symbols that another node should own.
     /// Returns how many symbols were taken over.
     pub(crate) fn set_view(&mut self, view: &Arc<View>, now: Moment, out: &mut Publications<'_>) -> usize {
+        self.review_copies(view);
         let Some(directory) = &mut self.directory else { return 0 };
         let ready_nodes_changed = directory.set_view(view, now.instant);
         let orphans = directory.orphans();
         self.note_lost_owners(view, now);
+        self.review_keepers();
         // If there is no capacity for a symbol now, its next quote tries to open it again.
         let is_taken = |symbol: &&Symbol| !self.index.contains_key(*symbol) && self.open(symbol, now, out).is_ok();
         let taken = orphans.iter().filter(is_taken).count();
@@ -317,13 +281,10 @@ impl Aggregator {
                 self.start_new_epoch(slot, now, out);
                 return none;
             }
-            let trades = self
-                .trades
-                .get(&message.symbol)
-                .map(|ledger| Box::new(ledger.restored_run().unwrap_or_else(|| ledger.tail())));
-            let newest = SymbolReplica { trades, ..state.replica() };
+            let newest = state.replica();
             directory.keep_replica(newest.clone());
-            self.give_up_trades(&newest);
+            self.leave_trades(slot);
+            self.offer_fork(&message.symbol);
             gave_up = Some(newest);
             self.remove(slot);
         }
@@ -347,9 +308,6 @@ impl Aggregator {
             .filter(is_newer)
             .filter(|_| matches!(outcome, ClaimOutcome::Accepted))
             .cloned();
-        // The winner must know the trades of this epoch even if its own value is newer. Otherwise their repetitions would count again.
-        let with_trades = gave_up.clone().filter(|own| own.trades.is_some() && own.stamp.epoch != message.claim.epoch);
-        let newer = with_trades.or(newer);
         if directory.replica_of(&message.symbol).is_some() && directory.is_orphan(&message.symbol) {
             // The claim names a dead node. If there is no capacity for the symbol now, its next quote tries again.
             drop(self.open(&message.symbol, now, out));
@@ -385,15 +343,14 @@ impl Aggregator {
     /// Stores a replica from the current epoch of a living owner, as nearly all are. Returns any other one, which needs
     /// [`merge_replica`](Self::merge_replica).
     pub(crate) fn keep_if_current(&mut self, mut replica: SymbolReplica, now: Moment) -> Option<SymbolReplica> {
-        let Some(directory) = &self.directory else { return Some(replica) };
-        let claim = directory.claim_of(&replica.symbol).filter(|claim| claim.epoch == replica.stamp.epoch);
-        let tenure = claim.map(|claim| Tenure { epoch: claim.epoch, handovers: claim.handovers });
-        if tenure.is_none() || self.index.contains_key(&replica.symbol) {
+        let claim = self.directory.as_ref().and_then(|directory| directory.claim_of(&replica.symbol));
+        if claim.is_none_or(|claim| claim.epoch != replica.stamp.epoch) || self.index.contains_key(&replica.symbol) {
             return Some(replica);
         }
-        self.merge_trades(&replica.symbol, replica.trades.take(), now);
-        if let Some(key) = self.trades.key_of(&replica.symbol) {
-            self.trades.at(key).replica_of = tenure;
+
+        match replica.take_ledger() {
+            Some(copy) => self.merge_trades(copy, self.recovery.store_origin(), now),
+            None => self.refresh_summary(&replica),
         }
         self.keep_replica(replica);
         None
@@ -407,7 +364,9 @@ impl Aggregator {
         now: Moment,
         out: &mut Publications<'_>,
     ) -> Option<(NodeId, SymbolReplica)> {
-        self.merge_trades(&replica.symbol, replica.trades.clone(), now);
+        if let Some(copy) = replica.ledger() {
+            self.merge_trades(copy, self.recovery.store_origin(), now);
+        }
         if let Some(&slot) = self.index.get(&replica.symbol) {
             self.merge_into_own(slot, replica, now, out);
             return None;
@@ -520,6 +479,7 @@ impl Aggregator {
         self.index.swap_remove(&state.symbol);
         self.names.remove(&state.symbol);
         self.withheld.remove(&state.symbol);
+        self.recovery.release(&state.symbol);
         self.changes.note(&state.symbol);
         self.sweeps.forget(&state.swept);
         self.ring_bytes -= state.stream.ring().bytes();

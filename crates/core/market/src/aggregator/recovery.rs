@@ -1,17 +1,17 @@
 //! Saved values and trades that a shard does not have yet. Until they are here, it shows no older value, and counts no trade that may be among them.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use tickwire_faults::mutated;
 use tickwire_pubsub::View;
 
 use super::{Aggregator, SymbolState};
 use crate::{
-    Moment, Quote, Rejection, Sides, Symbol, TradeTerms,
-    ownership::SymbolReplica,
-    publication::Publications,
-    trades::{Ledger, Tenure},
-    value::Value,
+    Moment, Quote, Rejection, Sides, Symbol, TradeTerms, ownership::SymbolReplica, publication::Publications,
+    trades::Ledger, trades::RunOrigin, value::Value,
 };
 
 /// The code for a trade whose owner has not opened its store.
@@ -33,8 +33,6 @@ tickwire_faults::mutations! {
     SavedSidesDropped,
     /// A value from an owner that knew no trades erases the last price.
     LastPriceErased,
-    /// A node that drains or hands a symbol over leaves it to the owner to tell the next heir of the counted trades.
-    NextHeirUntold,
     /// A joining node offers the saved values of its own symbols to a node that is ready a moment sooner.
     OwnValuesOffered,
     /// A node stops waiting for the other folders while their nodes are still joining.
@@ -62,9 +60,17 @@ pub(super) struct Recovery {
     cannot_save: bool,
     /// The symbols of lost owners whose rows in the shared store are not read yet, and since when they wait for them, if they do.
     unread: BTreeMap<Symbol, Option<Moment>>,
+    /// The same for the symbols for whose trades the other nodes have not been asked yet.
+    pub(super) unsurveyed: BTreeMap<Symbol, Option<Moment>>,
+    /// The symbols whose days need a mark, unless an intact copy of their trades arrives.
+    pub(super) doubtful: BTreeSet<Symbol>,
 }
 
 impl Recovery {
+    pub(super) fn store_origin(&self) -> RunOrigin {
+        if self.has_shared_store { RunOrigin::Database } else { RunOrigin::Folder }
+    }
+
     #[inline]
     pub(super) fn is_complete(&self) -> bool {
         !self.cannot_save && self.has_saved_values()
@@ -72,7 +78,30 @@ impl Recovery {
 
     #[inline]
     fn has_saved_values(&self) -> bool {
-        self.unloaded_before.is_none() && self.unformed_before.is_none() && self.unread.is_empty()
+        self.unloaded_before.is_none()
+            && self.unformed_before.is_none()
+            && self.unread.is_empty()
+            && self.unsurveyed.is_empty()
+    }
+
+    /// Whether a better copy of a symbol's trades may still arrive.
+    pub(super) fn awaits_trades(&self, symbol: &Symbol) -> bool {
+        self.is_unloaded() || self.unknown_before(symbol).is_some() || self.unsurveyed.contains_key(symbol)
+    }
+
+    /// Whether this node has taken a symbol over without being its keeper, and has not heard the others yet.
+    pub(super) fn needs_survey(&self, symbol: &Symbol) -> bool {
+        self.unsurveyed.get(symbol).is_some_and(Option::is_some)
+    }
+
+    pub(super) fn doubt(&mut self, symbol: &Symbol) {
+        self.doubtful.insert(symbol.clone());
+    }
+
+    /// Forgets a symbol that has left this node.
+    pub(super) fn release(&mut self, symbol: &Symbol) {
+        self.unsurveyed.remove(symbol);
+        self.doubtful.remove(symbol);
     }
 
     pub(super) fn is_unloaded(&self) -> bool {
@@ -114,7 +143,7 @@ impl Recovery {
 
     /// Until when another owner may have saved values and trades of a symbol that are not here yet.
     pub(super) fn unknown_before(&self, symbol: &Symbol) -> Option<i64> {
-        let lost = self.unread.get(symbol).copied().flatten();
+        let lost = [&self.unread, &self.unsurveyed].into_iter().find_map(|waits| *waits.get(symbol)?);
         lost.map(|since| since.unix_us).or(self.unformed_before)
     }
 
@@ -181,7 +210,10 @@ impl Aggregator {
 
     /// Refuses trades from before this time that may be among the saved ones. `None`: those are loaded.
     pub(crate) fn set_unloaded_before(&mut self, start_us: Option<i64>) {
-        self.recovery.unloaded_before = start_us;
+        let loaded_before = std::mem::replace(&mut self.recovery.unloaded_before, start_us);
+        if let (Some(start_us), None) = (loaded_before, start_us) {
+            self.note_outage(start_us);
+        }
     }
 
     pub(crate) fn set_can_save(&mut self, can_save: bool) {
@@ -213,13 +245,6 @@ impl Aggregator {
     /// Finds the symbols of lost owners that fall to this node, also those of which it has no replica.
     pub(super) fn note_lost_owners(&mut self, view: &View, now: Moment) {
         let Some(directory) = self.directory.as_ref().filter(|_| self.recovery.has_shared_store) else { return };
-        for trades in self.trades.iter_mut() {
-            let is_replica_node =
-                |owner| view.replica_nodes(trades.symbol.as_str(), owner).any(|it| it == view.local());
-            if directory.claim_of(&trades.symbol).is_some_and(|claim| !is_replica_node(&claim.owner)) {
-                trades.replica_of = None;
-            }
-        }
         let mut orphans = self.without_owner(view);
         orphans.retain(|symbol| directory.is_orphan(symbol));
         orphans.iter().for_each(|symbol| self.note_lost_owner(symbol, now));
@@ -227,9 +252,10 @@ impl Aggregator {
 
     /// A node that has got the trades of the owner until its end waits for nothing.
     pub(super) fn note_lost_owner(&mut self, symbol: &Symbol, now: Moment) {
-        let Some(last) = self.last_claim(symbol).filter(|_| self.recovery.has_shared_store) else { return };
-        let tenure = Tenure { epoch: last.claim.epoch, handovers: last.claim.handovers };
-        let has_all = self.trades.key_of(symbol).is_some_and(|key| self.trades.at(key).replica_of == Some(tenure));
+        if !self.recovery.has_shared_store || self.last_claim(symbol).is_none() {
+            return;
+        }
+        let has_all = self.is_keeper_of(symbol);
         self.recovery.unread.entry(symbol.clone()).or_insert((!has_all).then_some(now));
     }
 }

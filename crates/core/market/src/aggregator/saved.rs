@@ -83,7 +83,9 @@ impl Aggregator {
         // Symbols that are quoted for the first time must not return to an epoch that clients know from the last run.
         (self.epoch, self.tag, self.reopened) = (epoch, epoch.tag(), true);
         for mut value in values {
-            self.merge_trades(&value.symbol, value.trades.take(), now);
+            if let Some(copy) = value.take_ledger() {
+                self.merge_trades(copy, self.recovery.store_origin(), now);
+            }
             let Some(&slot) = self.index.get(&value.symbol) else {
                 let symbol = value.symbol.clone();
                 // If there is no room for the symbol, its next quote reports it.

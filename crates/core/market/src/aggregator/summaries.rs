@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use tickwire_bars::{BarPrice, Position};
 use tickwire_faults::mutated;
 use tickwire_pubsub::Stamp;
 use tickwire_quotes::NamedFields;
@@ -10,7 +11,6 @@ use tickwire_quotes::NamedFields;
 use super::{Aggregator, days::OwnDay};
 use crate::{
     Moment, Symbol,
-    bars::BarPrice,
     instruments::Splits,
     ownership::SymbolReplica,
     statistics::day::TradingDays,
@@ -19,11 +19,12 @@ use crate::{
         from_bars::{BarCheck, DailyBars},
         wire::EncodedSummary,
     },
+    trades::Ledger,
     value::Value,
 };
 
 /// A symbol whose last record is more recent may have lost further ones with its owner, whatever the calendar says.
-const ACTIVE_WITHIN: Duration = Duration::from_secs(60);
+pub(super) const ACTIVE_WITHIN: Duration = Duration::from_secs(60);
 
 /// The value of a symbol with the day and the named fields of the same moment.
 #[derive(Debug, Clone, Default)]
@@ -40,6 +41,8 @@ pub struct SymbolSummary {
     pub is_pending: bool,
     /// Whether the days came to this node from a replica or a store, rather than by a handover or a checkpoint.
     pub is_recovered: bool,
+    /// Whether the last owner has committed its trades to this node, so that no store can have a later day of them.
+    pub has_kept_trades: bool,
 }
 
 impl OwnDay {
@@ -58,6 +61,7 @@ impl OwnDay {
             self.summary.cover(BarPrice::Mid, &shown);
         }
         if self.has_trade_series
+            && !self.summary.has_volume()
             && let Some((price, ts)) = last.zip(value.last_ts())
             && let Some(shown) = self.place(price, Some(ts), accepted_us)
         {
@@ -95,7 +99,11 @@ impl Aggregator {
         let has_newer_value = state.is_missing(replica);
         let has_own_prices = state.stream.stamp().seq > 0;
         let day = &mut state.day;
-        let other = replica.summary.as_ref().and_then(EncodedSummary::decode);
+        let mut other = replica.summary.as_ref().and_then(EncodedSummary::decode);
+        if self.trades.get(&state.symbol).is_some_and(|ledger| ledger.seq() > 0) {
+            // The ledger decides which trades count.
+            other.iter_mut().for_each(Summary::drop_trades);
+        }
         let lacks_prices = other.as_ref().is_none_or(|other| other.is_behind);
 
         let is_news = other.is_some_and(|other| day.summary.merge(other));
@@ -138,21 +146,15 @@ impl Aggregator {
         }
     }
 
-    /// Marks the day of a symbol whose trades may be missing, or may count twice.
-    pub(super) fn note_trade_gap(&mut self, symbol: &Symbol, now: Moment) {
-        let Some(&slot) = self.index.get(symbol) else { return };
-        let day = &mut self.symbols[slot as usize].day;
-        day.summary.note_loss(true, day.session.hours(), now.unix_us);
-        self.note_summary_change(slot);
-        self.note_divergence(slot);
-    }
-
     /// Marks the day of a symbol that has lost records, and the day of its next price.
     pub(crate) fn note_lost_records(&mut self, symbol: &Symbol, now: Moment) {
-        if let Some(&slot) = self.index.get(symbol) {
-            self.symbols[slot as usize].day.summary.note_interruption(now.unix_us);
-            self.note_trade_gap(symbol, now);
-        }
+        let Some(&slot) = self.index.get(symbol) else { return };
+        let day = &mut self.symbols[slot as usize].day;
+        day.summary.note_interruption(now.unix_us);
+        day.summary.note_loss(true, day.session.hours(), now.unix_us);
+        day.summary.note_lost_trades(true, day.session.hours(), now.unix_us);
+        self.note_summary_change(slot);
+        self.note_divergence(slot);
     }
 
     /// Whether readers of a symbol wait for the comparison with its bars.
@@ -161,11 +163,13 @@ impl Aggregator {
     }
 
     /// Begins to compare a summary with the bars that all records until now will have made.
-    pub(crate) fn begin_bar_check(&mut self, symbol: &Symbol) {
+    /// Returns the position at which the bars of trades must be.
+    pub(crate) fn begin_bar_check(&mut self, symbol: &Symbol) -> Position {
         if let Some(&slot) = self.index.get(symbol) {
             let day = &mut self.symbols[slot as usize].day;
             day.check = Some(Box::new(BarCheck::begin(&day.summary)));
         }
+        self.trades.get(symbol).map(Ledger::position).unwrap_or_default()
     }
 
     /// Returns `false` if the check must be repeated.
@@ -203,6 +207,7 @@ impl Aggregator {
             fields: summary.fields(&self.rules.fields).into_iter().collect(),
             is_pending: summary.awaits_bars() || self.is_withheld(symbol),
             is_recovered: state.ownership.may_lack_past && !state.day.has_checkpoint,
+            has_kept_trades: summary.has_volume() && self.has_copy_from_owner(symbol),
         })
     }
 

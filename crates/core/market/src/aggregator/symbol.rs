@@ -58,6 +58,8 @@ pub(super) struct Ownership {
     pub(super) inherited: Stamp,
     /// Whether an earlier owner may have accepted trades that no replica and no loaded value shows.
     pub(super) may_lack_past: bool,
+    /// Whether an earlier owner has had trades, or may have had some, as far as that shows without a ledger.
+    pub(super) may_lack_trades: bool,
     /// Whether taps must be told that earlier updates were stamped by another node or in another epoch.
     pub(super) resumes: bool,
     /// Set while clients must not see this epoch yet.

@@ -1,16 +1,16 @@
 //! Applies trades to the symbols of a shard. The trades of a batch change the ticker of a symbol once, at the end of the batch.
 
 use smallvec::SmallVec;
+use tickwire_bars::{ChangedAuction, LedgerFacts, Position};
 use tickwire_faults::mutated;
 use tickwire_pubsub::Topic;
 
 use super::{Aggregator, Applied, Slot, SymbolState};
 use crate::{
     CopyMutation, Moment, Quote, RecoveryMutation, Rejection, Sides, Symbol, TapTrades, TapUpdate, TradeAction,
-    TradeChange, TradeMutation, TradePage, TradeTerms, TradesConfig,
+    TradeChange, TradePage, TradeTerms, TradesConfig,
     ownership::SymbolReplica,
     publication::Publications,
-    tap::{ChangedAuction, TapAuctions},
     trades::{Booking, SymbolTrades, Tenure, TradeQuery, TradeRun},
     value::Value,
 };
@@ -23,13 +23,45 @@ pub(super) struct BatchTrades {
     key: usize,
     /// The latest event time before the batch.
     newest_ts: Option<i64>,
+    /// The position before the batch.
+    before: Position,
     changes: SmallVec<TradeChange, 1>,
     auctions: Vec<(usize, ChangedAuction)>,
+    /// The indexes of the changes that follow a gap.
+    gaps: Vec<usize>,
     /// The number of the update after which a trade has changed the value. A later update has the change.
-    changed_after: Option<u64>,
+    pub(super) changed_after: Option<u64>,
+    pub(super) is_resubmitted: bool,
+}
+
+impl BatchTrades {
+    /// Drops the changes, because another history has replaced theirs.
+    pub(super) fn clear(&mut self) {
+        self.changes.clear();
+        self.auctions.clear();
+        self.gaps.clear();
+    }
+
+    #[inline]
+    pub(super) fn add(&mut self, booking: &Booking) {
+        if booking.auction != ChangedAuction::default() {
+            self.auctions.push((self.changes.len(), booking.auction));
+        }
+        if booking.follows_gap {
+            self.gaps.push(self.changes.len());
+        }
+        self.changes.push(booking.change);
+    }
 }
 
 impl SymbolState {
+    /// Whether a trade is the first after an outage, and shows that its publisher has not sent those of that time.
+    #[cold]
+    fn may_follow_outage(&self, trade: &Quote, until_us: i64, now: Moment) -> bool {
+        let ts = trade.ts().unwrap_or(now.unix_us);
+        ts >= until_us && !self.day.session.hours().is_some_and(|hours| hours.has_begun_after(until_us, ts))
+    }
+
     pub(super) fn tenure(&self) -> Tenure {
         Tenure { epoch: self.stream.stamp().epoch, handovers: self.ownership.handovers }
     }
@@ -47,50 +79,42 @@ impl Aggregator {
         &mut self,
         slot: u32,
         quote: &Quote,
-        terms: TradeTerms,
+        mut terms: TradeTerms,
         now: Moment,
         out: &mut Publications<'_>,
     ) -> Result<Applied, Rejection> {
         let key = self.trades.open_slot(slot as usize, quote.symbol());
-        let state = &mut self.symbols[slot as usize];
-        let trades = enter(self.trades.at(key), state);
+        self.enter(slot, key);
+        let state = &self.symbols[slot as usize];
+        let ledger = &mut self.trades.at(key).ledger;
         if !self.recovery.is_complete()
-            && let Some(refusal) = self.recovery.refusal(state, &trades.ledger, quote, terms)
+            && let Some(refusal) = self.recovery.refusal(state, ledger, quote, terms)
         {
             return Err(refusal);
         }
-        let newest_ts = trades.ledger.newest_ts();
-        let Some(booking) = trades.ledger.book(quote, terms, now.unix_us)? else { return Ok(Applied::Duplicate) };
+
+        let newest_ts = ledger.newest_ts();
+        let before = ledger.position();
+        terms.follows_gap |= ledger.unattended_until.is_some_and(|until| state.may_follow_outage(quote, until, now));
+        let booked = ledger.book(quote, terms, now.unix_us);
+        let booked = booked.inspect_err(|_| self.note_refused_change(slot, key, quote, terms, now))?;
+        self.await_commit(key, booked.is_some());
+        let Some(booking) = booked else { return Ok(Applied::Duplicate) };
         let is_in_checkpoint =
             self.copying.is_some() && self.prepare_delayed_trade(slot, quote, &booking, newest_ts, now);
 
-        let state = &mut self.symbols[slot as usize];
-        let trades = self.trades.at(key);
-        let awaited_bars = state.day.summary.awaits_bars();
+        let place = self.batch_of(slot, key, newest_ts, before);
+        self.traded[place].add(&booking);
         if !is_in_checkpoint {
-            state.day.book(&booking, quote, &trades.ledger, now);
-        }
-        if state.day.summary.awaits_bars() && (!awaited_bars || booking.change.removed.is_some()) {
-            self.budget.due_summaries.add(&state.symbol);
+            self.add_to_day(slot, key, &booking, now);
         }
 
-        let place = *trades.in_batch.get_or_insert(self.traded.len());
-        if place == self.traded.len() {
-            self.traded.push(BatchTrades {
-                slot,
-                key,
-                newest_ts,
-                changes: SmallVec::new(),
-                auctions: Vec::new(),
-                changed_after: None,
-            });
+        let state = &mut self.symbols[slot as usize];
+        let ledger = &mut self.trades.at(key).ledger;
+        if terms.action == TradeAction::New {
+            ledger.unattended_until = None;
         }
-        let traded = &mut self.traded[place];
-        if booking.auction != ChangedAuction::default() {
-            traded.auctions.push((traded.changes.len(), booking.auction));
-        }
-        traded.changes.push(booking.change);
-        let last = trades.ledger.last_price().map(|last| (last.trade, last.ts));
+        let last = ledger.last_price().map(|last| (last.trade, last.ts));
         // After a crash, the value can be from a trade that the ledger has not got.
         let is_overtaken = terms.action == TradeAction::New
             && last
@@ -98,15 +122,44 @@ impl Aggregator {
         if booking.is_last_changed && !is_overtaken && !is_in_checkpoint {
             state.liveness.accept_trade(quote, &state.value, now);
             state.value.set_last(last, quote.source());
-            traded.changed_after = Some(state.stream.stamp().seq);
+            self.traded[place].changed_after = Some(state.stream.stamp().seq);
         }
-        if terms.follows_gap {
-            self.trades.gaps.push(quote.symbol().clone());
-        }
+
         if quote.sides().is_none() {
             return Ok(Applied::Traded(Slot(slot)));
         }
         Ok(self.apply_sides_of_trade(slot, quote, now, out))
+    }
+
+    /// The place of a symbol among those with trades in the current batch. The last two arguments describe its ledger
+    /// before the next record.
+    #[inline]
+    pub(super) fn batch_of(&mut self, slot: u32, key: usize, newest_ts: Option<i64>, before: Position) -> usize {
+        let place = *self.trades.at(key).in_batch.get_or_insert(self.traded.len());
+        if place == self.traded.len() {
+            self.traded.push(BatchTrades {
+                slot,
+                key,
+                newest_ts,
+                before,
+                changes: SmallVec::new(),
+                auctions: Vec::new(),
+                gaps: Vec::new(),
+                changed_after: None,
+                is_resubmitted: false,
+            });
+        }
+        place
+    }
+
+    #[inline]
+    pub(super) fn add_to_day(&mut self, slot: u32, key: usize, booking: &Booking, now: Moment) {
+        let state = &mut self.symbols[slot as usize];
+        let awaited_bars = state.day.summary.awaits_bars();
+        state.day.book(booking, &self.trades.at(key).ledger, now);
+        if state.day.summary.awaits_bars() && (!awaited_bars || booking.change.removed.is_some()) {
+            self.budget.due_summaries.add(&state.symbol);
+        }
     }
 
     /// Notes a trade of an original. For a copy, returns whether a checkpoint has brought the trade already.
@@ -190,13 +243,16 @@ impl Aggregator {
         now: Moment,
         wanted: impl Fn(&Topic) -> bool,
         mut publish: impl FnMut(&Topic, TradeRun),
-        mut tap: impl FnMut(&TapTrades<'_>, &TapAuctions<'_>),
+        mut tap: impl FnMut(&TapTrades<'_>, &LedgerFacts<'_>),
     ) -> usize {
         let mut count = 0;
-        for BatchTrades { slot, key, newest_ts, changes, auctions, .. } in &self.traded {
+        for BatchTrades { slot, key, newest_ts, before, changes, auctions, gaps, is_resubmitted, .. } in &self.traded {
             let SymbolTrades { ledger, topic, resumes, in_batch, .. } = self.trades.at(*key);
             *in_batch = None;
             count += changes.len();
+            if changes.is_empty() {
+                continue;
+            }
             if wanted(topic) {
                 publish(topic, ledger.run(ledger.seq() - changes.len() as u64, ledger.seq()));
             }
@@ -208,13 +264,25 @@ impl Aggregator {
                 newest_ts: *newest_ts,
                 remembered: &|time| ledger.priced_in(time).into_iter().map(|(trade, _)| trade).collect(),
             };
-            tap(&trades, &TapAuctions { changes: auctions, remembered: &|time| ledger.priced_in(time) });
+            let facts = LedgerFacts {
+                before: *before,
+                after: ledger.position(),
+                auctions,
+                gaps,
+                accepted_us: &[],
+                remembered: &|time| ledger.trades_in(time).collect(),
+                has_trade_in: &|time| ledger.has_trade_in(time),
+                forgotten_until: ledger.forgotten_until(),
+                is_repeated: *is_resubmitted,
+            };
+            tap(&trades, &facts);
         }
         // The limit of the memory can remove trades of any symbol, so it applies when all are published.
         for traded in &self.traded {
             self.trades.trim(traded.key, now.unix_us);
         }
         self.traded.clear();
+        self.wake_keepers();
         count
     }
 
@@ -224,38 +292,64 @@ impl Aggregator {
         own.map_or_else(|| TradePage::empty(query), |trades| trades.ledger.read(query))
     }
 
+    /// The key of the ledger of a symbol that this shard owns.
+    pub(super) fn own_key(&self, symbol: &Symbol) -> Option<usize> {
+        self.index.get(symbol).and_then(|_| self.trades.key_of(symbol))
+    }
+
     /// The trades of the symbol in a slot, if it has any.
     pub(super) fn own_trades(&mut self, slot: u32) -> Option<&mut SymbolTrades> {
-        let state = &self.symbols[slot as usize];
-        let key = self.trades.key_of(&state.symbol)?;
-        Some(enter(self.trades.at(key), state))
+        let key = self.trades.key_of(&self.symbols[slot as usize].symbol)?;
+        self.enter(slot, key);
+        Some(self.trades.at(key))
     }
 
-    /// The trades that the replica nodes of a symbol have not got yet. `None` if only quotes have changed it, as is usual.
-    pub(super) fn take_unreplicated(&mut self, slot: u32) -> Option<Box<TradeRun>> {
-        let state = &self.symbols[slot as usize];
-        let key = self.trades.key_of(&state.symbol).filter(|_| !mutated(TradeMutation::TradesNotReplicated))?;
-        let ledger = &mut enter(self.trades.at(key), state).ledger;
-        let nodes = self.directory.as_ref()?.replica_nodes(&state.symbol);
-        (!ledger.is_replicated_to(nodes)).then(|| Box::new(ledger.take_unreplicated()))
-    }
-
-    /// The value of a symbol with its newest trades.
-    pub(super) fn replica_with_trades(&self, state: &SymbolState) -> SymbolReplica {
-        let trades = self.trades.get(&state.symbol).map(|ledger| Box::new(ledger.tail()));
-        SymbolReplica { trades, ..state.replica() }
-    }
-
-    /// Takes the trades that have come with a replica or a saved value.
-    pub(crate) fn merge_trades(&mut self, symbol: &Symbol, run: Option<Box<TradeRun>>, now: Moment) {
-        let Some(run) = run else { return };
-        let tenure = self.state(symbol).map(SymbolState::tenure);
-        let key = self.trades.open(symbol);
-        if self.trades.at(key).ledger.merge(*run, tenure) {
-            self.note_trade_gap(symbol, now);
-            self.trades.gaps.push(symbol.clone());
+    /// Prepares a ledger for the symbol's owner. All ways in which a symbol comes to a shard or changes its epoch end
+    /// here, except for a handover.
+    #[inline]
+    pub(super) fn enter(&mut self, slot: u32, key: usize) {
+        let tenure = self.symbols[slot as usize].tenure();
+        if !self.trades.at(key).ledger.is_owned_in(tenure) {
+            self.begin_tenure(slot, key, tenure);
         }
-        self.trades.trim(key, now.unix_us);
+    }
+
+    #[cold]
+    fn begin_tenure(&mut self, slot: u32, key: usize, tenure: Tenure) {
+        let state = &self.symbols[slot as usize];
+        let trades = self.trades.at(key);
+        if trades.ledger.seq() == 0 {
+            trades.ledger.is_intact = !state.ownership.may_lack_trades;
+        }
+        trades.ledger.enter(tenure);
+        // If the ledger of an earlier owner is lost, the value can still show that there were trades.
+        trades.resumes = trades.ledger.seq() > 0 || state.value.last_ts.is_some() || state.ownership.may_lack_past;
+        trades.has_tapped_update = false;
+
+        self.continue_trades(key);
+    }
+
+    /// Finds keepers and bars for a ledger that is new at this owner.
+    pub(super) fn continue_trades(&mut self, key: usize) {
+        let trades = self.trades.at(key);
+        trades.keepers.clear();
+        self.budget.due_bars.add(&trades.symbol);
+        if !trades.ledger.is_intact {
+            self.recovery.doubt(&trades.symbol);
+        }
+        self.choose_keepers(key);
+    }
+
+    /// The value of a symbol with its newest trades, for a store.
+    pub(super) fn replica_with_trades(&self, state: &SymbolState) -> SymbolReplica {
+        let trades = self.trades.key_of(&state.symbol).map(|key| {
+            let trades = self.trades.get_at(key);
+            let mut tail = trades.ledger.tail();
+            // Only the log has the trades that are acknowledged after this save.
+            tail.is_intact &= trades.is_logged() || self.directory.is_none();
+            Box::new(tail)
+        });
+        SymbolReplica { trades, ..state.replica() }
     }
 
     /// Refuses the trades of an own symbol up to a time, because saved bars have them.
@@ -264,17 +358,6 @@ impl Aggregator {
             let key = self.trades.open(symbol);
             self.trades.at(key).ledger.refuse_until(ts);
         }
-    }
-
-    pub(crate) fn take_unlogged_trades(&mut self, budget: &mut usize) -> Vec<(Symbol, TradeRun)> {
-        self.trades.take_unlogged(budget)
-    }
-
-    /// A symbol without a ledger was removed, and stays so.
-    pub(crate) fn restore_logged_trades(&mut self, symbol: &Symbol, logged: TradeRun, now: Moment) {
-        let Some(key) = self.trades.key_of(symbol) else { return };
-        self.trades.at(key).ledger.restore_logged(logged);
-        self.trades.trim(key, now.unix_us);
     }
 
     /// A newer value from another epoch, with the own last trade if that epoch did not know it.
@@ -309,27 +392,6 @@ impl Aggregator {
         }
     }
 
-    /// Keeps the trades of a symbol whose epoch another owner replaces. That owner may have counted some of them too.
-    pub(super) fn give_up_trades(&mut self, newest: &SymbolReplica) {
-        let Some(ledger) = self.trades.get(&newest.symbol) else { return };
-        let given_up = (SymbolReplica { trades: Some(Box::new(ledger.tail())), ..newest.clone() }, ledger.all());
-        self.trades.given_up.push(given_up);
-    }
-
-    pub(crate) fn has_given_up_trades(&self) -> bool {
-        !self.trades.given_up.is_empty()
-    }
-
-    /// The result of [`give_up_trades`](Self::give_up_trades) since the last call.
-    pub(crate) fn take_given_up_trades(&mut self) -> Vec<(SymbolReplica, TradeRun)> {
-        std::mem::take(&mut self.trades.given_up)
-    }
-
-    /// The symbols whose trades may be missing or may count twice since the last call.
-    pub(crate) fn take_trade_gaps(&mut self) -> Vec<Symbol> {
-        std::mem::take(&mut self.trades.gaps)
-    }
-
     /// The part of this shard in the limit for the memory of trades.
     pub(crate) fn trade_bytes_max(&self) -> usize {
         self.trades.bytes_max
@@ -340,18 +402,8 @@ impl Aggregator {
         self.trades.reserved_bytes = bytes;
     }
 
-    /// Continues the trades of a symbol that was handed over.
-    pub(super) fn resume_trades(&mut self, slot: u32, all: TradeRun, now: Moment) {
-        let state = &self.symbols[slot as usize];
-        let key = self.trades.open(&state.symbol);
-        let trades = self.trades.at(key);
-        trades.ledger.resume(all, state.tenure());
-        trades.resumes = true;
-        trades.has_tapped_update = false;
-        self.trades.trim(key, now.unix_us);
-    }
-
     pub(super) fn sweep_trades(&mut self, now: Moment) {
+        self.mark_lost_days(now);
         let Self { trades, index, directory, .. } = self;
         let has_replica = |symbol: &Symbol| directory.as_ref().is_some_and(|it| it.replica_of(symbol).is_some());
         trades.sweep(now.unix_us, |symbol| index.contains_key(symbol) || has_replica(symbol));
@@ -361,14 +413,4 @@ impl Aggregator {
     pub(crate) fn take_trade_usage(&mut self) -> (usize, u64) {
         (self.trades.bytes(), self.trades.take_evicted())
     }
-}
-
-/// Prepares a ledger for the symbol's owner. All ways in which a symbol comes to a shard or changes its epoch end here, except for a handover.
-fn enter<'a>(trades: &'a mut SymbolTrades, state: &SymbolState) -> &'a mut SymbolTrades {
-    if trades.ledger.enter(state.tenure()) {
-        // If the ledger of an earlier owner is lost, the value can still show that there were trades.
-        trades.resumes = trades.ledger.seq() > 0 || state.value.last_ts.is_some() || state.ownership.may_lack_past;
-        trades.has_tapped_update = false;
-    }
-    trades
 }

@@ -6,7 +6,9 @@ use bytes::Bytes;
 use prost::Message as _;
 use tickwire_proto::mesh::v1 as pb;
 use tickwire_pubsub::wire::{WireError, stamp_from_wire, stamp_to_wire};
-use tickwire_quotes::{BookFields, BookKind, BookRecord, Level, PriceStep, ViewShape, invalid_book};
+use tickwire_quotes::{
+    BookFields, BookKind, BookRecord, Level, PriceStep, ViewShape, decimal_from_wire, decimal_to_wire, invalid_book,
+};
 
 use super::{
     owned::HandedBook,
@@ -15,10 +17,7 @@ use super::{
 use crate::{
     Decimal, Moment, Quote, QuoteFields, Rejection,
     ownership::wire::micros,
-    wire::{
-        decimal_from_wire, decimal_to_wire, encode_request, encode_response, quote_from_wire, quote_to_wire,
-        symbol_from_wire,
-    },
+    wire::{encode_request, encode_response, quote_from_wire, quote_to_wire, symbol_from_wire},
 };
 
 #[inline(never)]

@@ -5,17 +5,12 @@
 
 use std::{cmp::Ordering, iter::from_fn, ops::Range};
 
+use tickwire_bars::{AnyBar, Bar, BarPrice, CompactBars, DayRange, Grid, Interval, merged};
+use tickwire_calendar::MarketHours;
 use tickwire_faults::mutated;
 
 use super::CopyMutation;
-use crate::{
-    bars::{
-        AnyBar, Bar, BarPrice, CompactBars, DayRange, Interval,
-        imported::{Grid, merged},
-    },
-    calendar::MarketHours,
-    statistics::session::end_of_bar,
-};
+use crate::statistics::session::end_of_bar;
 
 /// A trade can change the bars of this time before the newest one, which covers a long weekend.
 const CHANGING_US: i64 = 4 * Interval::Day.micros();

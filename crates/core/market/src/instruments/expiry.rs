@@ -3,15 +3,10 @@
 use std::{fmt, ops::Range, str::FromStr};
 
 use serde::{Serialize, Serializer};
+use tickwire_bars::Interval;
+use tickwire_calendar::{MarketHours, date_of, parse_day, start_of_day};
 
-use crate::{
-    bars::Interval,
-    calendar::{
-        MarketHours,
-        dates::{date_of, parse_day, start_of_day},
-    },
-    parse_ts,
-};
+use crate::parse_ts;
 
 const DAY_US: i64 = Interval::Day.micros();
 const MONTHS: [&str; 12] = [

@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use csv::ByteRecord;
 use hashbrown::{HashMap, HashSet};
 use smol_str::SmolStr;
+use tickwire_calendar::{Calendar, UnknownMarket};
 use tickwire_quotes::{Verdict, Verdicts, excerpt};
 
 use super::{
@@ -47,6 +48,15 @@ pub struct InstrumentsError {
 }
 
 impl InstrumentsFile {
+    /// Gives the instruments their markets in a calendar.
+    ///
+    /// # Errors
+    /// A market for which the calendar has no entry, after its line.
+    pub fn list_in(&self, calendar: &mut Calendar) -> Result<(), (usize, UnknownMarket)> {
+        let markets = self.markets.iter().map(|(market, line)| (market.as_str(), *line));
+        calendar.list_instruments(markets, self.instruments.iter().map(|(symbol, it)| (symbol, it.market.as_str())))
+    }
+
     /// Reads a table as [`Text`](crate::text::Text) returns it.
     ///
     /// # Errors

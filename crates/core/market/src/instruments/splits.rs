@@ -3,17 +3,12 @@
 use std::{fmt, str::FromStr};
 
 use serde::{Serialize, Serializer};
+use tickwire_bars::{Amount, AnyBar, CompactBars, Interval};
+use tickwire_calendar::{MarketHours, date_of, first_bar_of_day, parse_day};
 use tickwire_quotes::excerpt;
 
 use super::{as_text, positive_number, without_zeros};
-use crate::{
-    Decimal,
-    bars::{Amount, AnyBar, CompactBars, Interval},
-    calendar::{
-        MarketHours,
-        dates::{date_of, first_bar_of_day, parse_day},
-    },
-};
+use crate::Decimal;
 
 /// The largest whole [`Decimal`].
 const WHOLE_MAX: u128 = 10_u128.pow(18) - 1;

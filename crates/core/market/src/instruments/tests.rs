@@ -2,15 +2,10 @@
 
 use proptest::prelude::*;
 use serde_json::{Value, json};
+use tickwire_calendar::{Calendar, parse_day, start_of_day};
 
 use super::*;
-use crate::{
-    calendar::{
-        Calendar,
-        dates::{parse_day, start_of_day},
-    },
-    parse_ts,
-};
+use crate::parse_ts;
 
 fn read(text: &[u8]) -> Value {
     let file = InstrumentsFile::parse(text, &InstrumentColumns::default()).unwrap();

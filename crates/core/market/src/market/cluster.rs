@@ -24,7 +24,6 @@ use super::{Market, derived::DerivedTransfer, listing::MovedSymbols};
 use crate::{
     Batch, IngestReport, JoinSnapshot, OwnerMutation, Rejection, State, Status, Symbol,
     aggregator::Aggregator,
-    bars::Receipt,
     books::wire::encode_answers,
     halt::status_json,
     metrics,
@@ -34,7 +33,7 @@ use crate::{
         wire::{Message, decode_message, encode_claims, encode_replicas},
     },
     publication::Publications,
-    shard::Outcome,
+    shard::{Outcome, Pending},
     trades::wire::encode_pages,
     wire,
     wire::Request,
@@ -61,8 +60,6 @@ pub(super) struct PeerState {
     refusals: Mutex<Refusals>,
     /// Symbols that clients joined here before any node owned them. These clients were told that the value is stale.
     joined_without_owner: Mutex<BTreeSet<Symbol>>,
-    /// Held while due replicas are taken and sent, so that the trades of two rounds keep their order.
-    pub(super) replica_round: Mutex<()>,
     /// Symbols that were handed over recently.
     pub(super) moved_symbols: MovedSymbols,
     /// Symbols that were handed over and whose derived state is not sent yet.
@@ -112,7 +109,6 @@ impl PeerState {
             unanswered: Mutex::default(),
             refusals: Mutex::default(),
             joined_without_owner: Mutex::default(),
-            replica_round: Mutex::default(),
             moved_symbols: MovedSymbols::default(),
             derived_transfer: DerivedTransfer::default(),
             nodes: Mutex::default(),
@@ -335,7 +331,7 @@ impl Market {
         self.send_replicas(for_owners);
     }
 
-    fn apply_claims(&self, from: &NodeId, claims: &[ClaimMessage]) {
+    pub(super) fn apply_claims(&self, from: &NodeId, claims: &[ClaimMessage]) {
         let mut higher = Vec::new();
         let mut newer = BTreeMap::<NodeId, Vec<SymbolReplica>>::new();
         {
@@ -495,9 +491,8 @@ impl Market {
                 let message = packed_wire::encode(some, now).unwrap_or_else(|| encode_replicas(some.iter(), now));
                 if self.0.publisher.send(&node, Lane::Bulk, message) == Err(SendError::Full) {
                     // This node's own symbols are sent again with the next replicas.
-                    some.iter().for_each(|replica| {
-                        self.shard(&replica.symbol).lock().mark_replica_lost(&replica.symbol, &node)
-                    });
+                    some.iter()
+                        .for_each(|replica| self.shard(&replica.symbol).lock().mark_replica_due(&replica.symbol));
                 }
             }
         }
@@ -508,7 +503,8 @@ impl Market {
     pub fn view_changed(&self, view: &Arc<View>) {
         if self.0.peer_state.nodes.lock().iter().any(|(node, ..)| !view.is_alive(node)) {
             let now = self.0.publisher.clock.now();
-            self.0.publisher.with_each_tap(|tap| tap.node_lost(now.unix_us));
+            let publisher = &self.0.publisher;
+            publisher.bars_and_taps().for_each(|tap| publisher.isolate(|| tap.node_lost(now.unix_us)));
         }
         // Quotes must not be sent to the new owners before those in flight to the old ones are answered.
         let mut buffer = self.forward_buffer();
@@ -535,7 +531,6 @@ impl Market {
         self.0.forwarding.count_owner_change();
         drop(buffer);
         self.send_replicas(lost);
-        self.pass_replicas_on(view);
         self.find_new_owners_of_stale();
         self.check_ready_wait();
         for peer in view.members().iter().filter(|member| member.linked && member.node != *view.local()) {
@@ -551,19 +546,6 @@ impl Market {
             self.0.publisher.pubsub.publishers_changed();
         }
         self.0.peer_state.handover_due.notify_one();
-    }
-
-    /// A node that drains is no replica node any more, so it tells its successors of the trades of other owners.
-    fn pass_replicas_on(&self, view: &View) {
-        if view.member(view.local()).is_none_or(|own| own.state != MemberState::Draining) {
-            return;
-        }
-        for shard in &self.0.shards {
-            let shard = shard.lock();
-            let replicas = shard.trades_for_heirs(BTreeSet::from_iter(shard.claimed()).into_iter(), view);
-            drop(shard);
-            self.send_replicas(replicas);
-        }
     }
 
     /// Resolves when all linked peers have sent their claims. After that this node may own symbols.
@@ -609,7 +591,7 @@ impl Market {
                 self.derived_sent().await;
             }
             if self.symbols() == 0 || !has_successor() {
-                return;
+                return self.flush_keepers().await;
             }
             self.0.peer_state.handover_due.notify_one();
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -622,9 +604,9 @@ impl Market {
         let answer = match wire::decode_request(request, self.0.publisher.clock.now()) {
             Ok(Request::Forward { batch, order, room, home }) => {
                 let origin = Origin { entrance: Entrance::Peer(from.fingerprint()), home };
-                let (report, receipts) = self.ingest_forwarded(from, batch, order, room, origin);
-                if !receipts.is_empty() {
-                    let report = self.with_receipts(report, receipts);
+                let (report, pending) = self.ingest_forwarded(from, batch, order, room, origin);
+                if !pending.is_empty() {
+                    let report = self.when_settled(report, pending);
                     return Box::pin(async move { wire::encode_report(&report.await) });
                 }
                 wire::encode_report(&report)
@@ -654,6 +636,10 @@ impl Market {
             }
             Ok(Request::Trades(queries)) => encode_pages(&self.read_own_trades(queries)),
             Ok(Request::Books(queries)) => encode_answers(self.read_own_books(&queries)),
+            Ok(Request::Append(appends)) => wire::encode_append_response(&self.keep_appends(from, appends)),
+            Ok(Request::Survey(queries)) => self.answer_survey(from, &queries),
+            Ok(Request::Forks(forks)) => wire::encode_forks_response(self.accept_forks(from, forks)),
+            Ok(Request::Flush) => return self.flush_for(from),
             Err(error) => {
                 tracing::warn!(%from, %error, "malformed request from another node");
                 Bytes::new()
@@ -671,14 +657,14 @@ impl Market {
         order: ForwardOrder,
         room: u32,
         origin: Origin,
-    ) -> (IngestReport, Vec<Receipt>) {
+    ) -> (IngestReport, Pending) {
         let BatchParts { mut quotes, rejected, notices, .. } = batch.into();
         insert_notices(&mut quotes, notices);
         add_delay(quotes.iter_mut().map(|it| &mut it.quote), self.0.publisher.peers.delay_from(from));
         let mut report = IngestReport { rejected, ..IngestReport::default() };
         if self.0.publisher.pubsub.admit().is_err() || self.0.peer_state.is_resyncing() {
             quotes.iter().for_each(|quote| report.reject(quote.index, Rejection::Busy));
-            return (report, Vec::new());
+            return (report, Pending::default());
         }
         let mut early: Vec<_> = {
             let refusals = self.0.peer_state.refusals.lock();
@@ -692,7 +678,7 @@ impl Market {
             early.extend(quotes.extract_if(.., |quote| !is_owned(quote.quote.symbol())));
         }
         early.iter().for_each(|quote| report.reject(quote.index, Rejection::NotOwner));
-        let Outcome { report: own, remote, arrivals, receipts, .. } = self.ingest_local(&quotes, origin);
+        let Outcome { report: own, remote, arrivals, pending, .. } = self.ingest_local(&quotes, origin);
         self.choose_moves(from, room, origin, &quotes, &arrivals);
         report.add(own);
         let misrouted = remote.into_values().flat_map(|to_owner| to_owner.positions);
@@ -705,7 +691,7 @@ impl Market {
             early.iter().chain(misrouted.iter().copied()).map(|quote| quote.quote.symbol()),
         );
         self.send_known_claims(from, misrouted.iter().map(|quote| quote.quote.symbol()));
-        (report, receipts)
+        (report, pending)
     }
 
     /// Sends the known claims to a peer that takes this node for the owner of symbols. Without this, two nodes that take each other for the
@@ -788,10 +774,6 @@ impl Market {
         let mut round = HandoverRound::Nothing;
         for shard in &self.0.shards {
             let sent = shard.update(&self.0.publisher, |aggregator, now, _| self.start_handovers(aggregator, now));
-            let moving = sent.iter().flatten().flat_map(|(_, _, states)| states).map(|state| &state.newest.symbol);
-            let replicas = shard.lock().trades_for_heirs(moving, &self.0.members.view());
-            self.send_replicas(replicas);
-
             for (answer, to, symbols) in sent.into_iter().flatten() {
                 let refused = answer.await;
                 let is_taken = refused.as_ref().is_some_and(Vec::is_empty);
@@ -859,6 +841,8 @@ impl Market {
             refused.unwrap_or_else(|| (0..).take(symbols.len()).collect()).into_iter().collect();
         metrics::handed_over("taken", symbols.len().saturating_sub(refused.len()));
         metrics::handed_over(if is_refused { "refused" } else { "unknown" }, refused.len());
+        let taken = symbols.iter().zip(0..).filter(|(_, position)| !refused.contains(position));
+        self.commit_handed(taken.map(|(state, _)| state));
         if refused.is_empty() {
             return;
         }

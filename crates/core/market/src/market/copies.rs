@@ -31,7 +31,7 @@ impl Market {
 
     /// Like [`Market::offer`], for the records of copies.
     pub fn offer_copies(&self, batch: Batch) -> Answer<IngestReport> {
-        self.offer_as(batch, Submitter::TickLog)
+        self.offer_as(batch.never_resent(), Submitter::TickLog).map(IngestReport::with_uncommitted)
     }
 
     /// Whether the symbol of a tick was removed after the tick was accepted.

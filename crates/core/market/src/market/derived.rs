@@ -124,7 +124,7 @@ impl DerivedTransfer {
 impl Market {
     /// The taps whose state moves with a symbol, with the names of their states.
     fn stateful_taps(&self) -> impl Iterator<Item = (&'static str, &dyn UpdateTap)> {
-        self.0.publisher.taps.iter().filter_map(|tap| Some((tap.state_name()?, &**tap)))
+        self.0.publisher.bars_and_taps().filter_map(|tap| Some((tap.state_name()?, tap)))
     }
 
     /// Schedules the transfer of derived state for symbols that have moved to other nodes.
@@ -217,7 +217,7 @@ impl Market {
         let mut retries = 0_u32;
         loop {
             let pause = tokio::time::sleep(RETRY.steady_delay_at(retries, 1.0));
-            let has_due = !transfer.state.lock().due.is_empty();
+            let has_due = !transfer.state.lock().due.is_empty() || self.has_forks();
             tokio::select! {
                 biased;
                 () = transfer.changed.notified() => retries = 0,
@@ -228,7 +228,7 @@ impl Market {
                 state.is_sending = true;
                 std::mem::take(&mut state.due)
             };
-            self.remove_trade_overlaps().await;
+            self.send_forks().await;
             self.send_to_owners(symbols).await;
             transfer.state.lock().is_sending = false;
         }
@@ -308,7 +308,9 @@ impl Market {
     /// Resolves when all handovers are finished and all derived state is sent, or when no peer is left. The drain has the deadline.
     pub(super) async fn derived_sent(&self) {
         const POLL_INTERVAL: Duration = Duration::from_millis(5);
-        while !self.0.peer_state.derived_transfer.is_idle() && !self.0.publisher.peers.nodes().is_empty() {
+        while (self.has_forks() || !self.0.peer_state.derived_transfer.is_idle())
+            && !self.0.publisher.peers.nodes().is_empty()
+        {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }

@@ -117,7 +117,7 @@ impl Market {
                 // Otherwise a restart would remove the bars that the symbol has got since.
                 if is_news && known.saved.get(&removal.symbol).is_none_or(|saved| *saved < removal.epoch.clock) {
                     known.unsaved.iter_mut().for_each(|unsaved| unsaved.push(removal.clone()));
-                    self.0.publisher.taps.iter().for_each(|tap| tap.forget(&removal.symbol));
+                    self.0.publisher.bars_and_taps().for_each(|tap| tap.forget(&removal.symbol));
                 }
             }
         }

@@ -19,7 +19,6 @@ use super::{Market, count_rejected, partitions::OpenBatches, recency::is_notice,
 use crate::{
     IngestReport, Moment, OwnerMutation, Rejected, Rejection, Symbol,
     aggregator::Aggregator,
-    bars::Receipt,
     metrics,
     ownership::{BufferedQuote, ForwardBuffer, InFlight, Origin, Owner},
     publication::Publications,
@@ -93,24 +92,9 @@ struct Group {
 }
 
 /// The report on a part of a batch.
-type PartialReport = BoxFuture<'static, IngestReport>;
+pub(super) type PartialReport = BoxFuture<'static, IngestReport>;
 
 impl Market {
-    /// Adds the late trades that the bars could not take. If the bars are far behind, only the metric counts them.
-    #[cold]
-    pub(super) fn with_receipts(&self, mut report: IngestReport, receipts: Vec<Receipt>) -> PartialReport {
-        let timeout = self.0.config.owner_timeout / 2;
-        Box::pin(async move {
-            let add = async {
-                for receipt in receipts {
-                    report.without_bar += receipt.await.unwrap_or_default();
-                }
-            };
-            tokio::time::timeout(timeout, add).await.ok();
-            report
-        })
-    }
-
     /// Buffers the quotes that must wait behind others of the same symbol, or until this node may open it. Returns the remaining quotes.
     pub(super) fn hold_back(&self, quotes: Vec<Indexed>) -> (Vec<Indexed>, Vec<PartialReport>) {
         let may_open = self.may_open();
@@ -311,7 +295,7 @@ impl Market {
             quotes.push(Indexed { index: u32::try_from(quotes.len()).unwrap_or(u32::MAX), quote });
             answers.push((answer, since));
         }
-        let Outcome { report, remote, mut duplicates, receipts, .. } = self.ingest_local(&quotes, Origin::HERE);
+        let Outcome { report, remote, mut duplicates, pending, .. } = self.ingest_local(&quotes, Origin::HERE);
         let report = sorted(report);
         duplicates.sort_unstable();
         let mut answers: Vec<_> = answers.into_iter().map(Some).collect();
@@ -338,10 +322,10 @@ impl Market {
                 }
             }
         };
-        if receipts.is_empty() {
+        if pending.is_empty() {
             answer_own(report);
         } else {
-            let report = self.with_receipts(report, receipts);
+            let report = self.when_settled(report, pending);
             in_progress.push(Box::pin(async move { answer_own(report.await) }));
         }
         self.0.forwarding.has_buffered.store(!buffer.is_empty(), Ordering::Release);

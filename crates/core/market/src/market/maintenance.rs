@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, ops::Range, sync::atomic::Ordering, time::Duration};
 
 use futures_util::{StreamExt as _, future::join, stream};
+use tickwire_bars::HistoryShare;
 use tickwire_faults::{Unit, point};
 use tickwire_pubsub::{NodeId, ticks_every};
 use tokio::time::MissedTickBehavior;
@@ -12,7 +13,7 @@ use super::{
     Market,
     cluster::{HandoverRound, SuspectedGap},
 };
-use crate::{Symbol, aggregator::Aggregator, history_share::HistoryShare, metrics, ownership::SymbolReplica};
+use crate::{Symbol, metrics, ownership::SymbolReplica};
 
 /// How often to look for silent symbols. This is short compared with any useful `stale_after`, and rare compared with the quotes.
 const SWEEP_INTERVAL: Duration = Duration::from_millis(500);
@@ -51,9 +52,8 @@ impl Market {
         for shard in &self.0.shards {
             shard.sweep(&self.0.publisher);
             let mut state = shard.lock();
-            self.0.publisher.mark_trade_gaps(&mut state, self.0.publisher.clock.now());
-            if state.has_given_up_trades() {
-                // A handover can replace an epoch of this node, and then nothing else wakes the task that compares the trades.
+            if state.has_forks() {
+                // A handover can replace an epoch of this node, and then nothing else wakes the task that sends its trades.
                 self.transfer_derived(std::iter::empty());
             }
             let (bytes, evicted) = state.take_trade_usage();
@@ -87,6 +87,8 @@ impl Market {
         tokio::join!(
             on_every_node,
             self.run_replication(&cancel),
+            cancel.run_until_cancelled(self.run_appends()),
+            cancel.run_until_cancelled(self.run_surveys()),
             self.run_forwarding(&cancel),
             cancel.run_until_cancelled(self.run_announcements()),
             cancel.run_until_cancelled(self.run_resyncs()),
@@ -121,26 +123,17 @@ impl Market {
     /// Sends new values to the replica nodes. Also sends the values that waited for room in a queue, and confirms updates that may be lost.
     #[inline(never)] // `make guard` finds it by its name.
     fn replicate(&self) {
-        self.send_replicas_from(Aggregator::take_due_replicas);
-        self.0.publisher.pubsub.flush_backlog();
-        self.confirm_relayed();
-        self.confirm_followers();
-    }
-
-    pub(super) fn send_replicas_from(&self, take: fn(&mut Aggregator) -> Vec<(NodeId, SymbolReplica)>) {
-        let _round = self.0.peer_state.replica_round.lock();
-
-        // Only a message without trades can have the cheap, packed layout.
-        let mut plain = BTreeMap::<NodeId, Vec<SymbolReplica>>::new();
-        let mut with_trades = BTreeMap::new();
+        let mut replicas = BTreeMap::<NodeId, Vec<SymbolReplica>>::new();
         for shard in &self.0.shards {
-            for (replica_node, replica) in take(&mut shard.lock()) {
-                let replicas = if replica.trades.is_some() { &mut with_trades } else { &mut plain };
+            for (replica_node, replica) in shard.lock().take_due_replicas() {
                 replicas.entry(replica_node).or_default().push(replica);
             }
         }
-        self.send_replicas(with_trades);
-        self.send_replicas(plain);
+        self.send_replicas(replicas);
+
+        self.0.publisher.pubsub.flush_backlog();
+        self.confirm_relayed();
+        self.confirm_followers();
     }
 
     /// This node did not run for a while, and others may own its symbols by now. It stamps nothing until its peers had time to send their
@@ -268,10 +261,5 @@ impl Market {
         self.0.budget.is_memory_full.store(is_full, Ordering::Relaxed);
         self.0.budget.books.set_node_full(is_full);
         self.0.shards.iter().for_each(|shard| shard.lock().keep_history(share, trade_bytes));
-    }
-
-    /// Sends the new trades to the replica nodes now, ahead of the next round.
-    pub fn replicate_trades(&self) {
-        self.send_replicas_from(Aggregator::take_replicas_with_trades);
     }
 }

@@ -1,20 +1,23 @@
 //! Values that outlive the process. The caller keeps them in a store.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::atomic::Ordering,
+};
 
 use bytes::Bytes;
 use tickwire_faults::{Mutation, mutated};
 use tickwire_pubsub::{NodeId, Stamp};
 use tickwire_quotes::write_integer;
 
-use super::Market;
+use super::{Market, trade_log::LoggedTrades};
 use crate::{
     Moment, RecoveryMutation, Symbol,
     acquired::AcquiredSymbols,
     aggregator::Aggregator,
     ownership::{
         Forgotten, RemovalCause, SymbolReplica,
-        wire::{decode_stored, encode_stored},
+        wire::{decode_saved, decode_stored, encode_stored},
     },
     trades::TradeRun,
 };
@@ -162,38 +165,70 @@ impl Market {
     /// Continues from saved values. Newer values stay as they are, and values without a quote for too long are left out. `is_shared` means that all nodes load the same values. Returns how many values were
     /// unreadable.
     pub fn restore(&self, values: impl IntoIterator<Item = Bytes>, is_shared: bool) -> usize {
-        self.restore_traded(values, is_shared, |_| None)
+        self.restore_traded(values, is_shared, &LoggedTrades::default(), |_| None)
     }
 
-    /// The same with a store that has bars of trades. `traded_until` returns the [end](crate::bars::traded_until) of a symbol's saved bars. Version
-    /// 0.3.0 saves a value without its trades, and their repetitions are then refused up to this time.
+    /// The same with a store that has a trade log and bars of trades. `traded_until` returns the
+    /// [end](tickwire_bars::traded_until) of a symbol's saved bars. Version 0.3.0 has saved values without their trades,
+    /// and their repetitions are refused up to this time.
     pub fn restore_traded(
         &self,
         values: impl IntoIterator<Item = Bytes>,
         is_shared: bool,
+        logged: &LoggedTrades,
         traded_until: impl Fn(&Symbol) -> Option<i64>,
     ) -> usize {
         let now = self.0.publisher.clock.now();
-        let (mut by_shard, mut unreadable) = (BTreeMap::<_, Vec<_>>::new(), 0);
+        let mut replicas = Vec::new();
+        let mut unreadable = 0;
         for value in values {
-            match decode_stored(value, now) {
-                Ok(replica) if self.has_expired(&replica, now) => {}
-                Ok(mut replica) => {
-                    if replica.trades.is_none() {
-                        let forgotten = |ts| Box::new(TradeRun::forgotten_until(replica.stamp.epoch, ts));
-                        replica.trades = traded_until(&replica.symbol).map(forgotten);
-                    }
-                    if !mutated(Mutation::SavedEpochsIgnored) {
-                        self.0.publisher.epochs.observe(replica.stamp.epoch);
-                    }
-                    by_shard.entry(self.shard_of(&replica.symbol)).or_default().push(replica);
-                }
-                Err(error) => {
-                    unreadable += 1;
-                    tracing::warn!(%error, "saved value of a symbol is unreadable");
-                }
-            }
+            let Ok((mut replica, saved_us)) = decode_saved(value, now).inspect_err(|error| {
+                tracing::warn!(%error, "saved value of a symbol is unreadable");
+            }) else {
+                unreadable += 1;
+                continue;
+            };
+            self.0.budget.last_saved_us.fetch_max(saved_us, Ordering::Relaxed);
+
+            let log = logged.runs.lock().remove(&replica.symbol);
+            let forgotten =
+                || traded_until(&replica.symbol).map(|ts| TradeRun::forgotten_until(replica.stamp.epoch, ts));
+            let run = match (replica.trades.take(), log) {
+                (Some(run), Some(log)) => Some(run.with_log(log)),
+                (None, Some(log)) if log.is_whole_log() => Some(TradeRun::default().with_log(log)),
+                (run, _) => run.map(|run| *run).or_else(forgotten),
+            };
+            replica.trades = run.map(Box::new);
+            replicas.extend((!self.has_expired(&replica, now)).then_some(replica));
         }
+
+        self.restore_replicas(replicas, is_shared);
+        unreadable
+    }
+
+    /// Restores the symbols whose first trades were logged before their values were saved. Call it after all values.
+    pub fn restore_unsaved(&self, logged: &LoggedTrades, is_shared: bool) {
+        let now = self.0.publisher.clock.now();
+        let runs = std::mem::take(&mut *logged.runs.lock()).into_iter().filter(|(_, log)| log.is_whole_log());
+        let replica = |(symbol, log): (Symbol, TradeRun)| {
+            SymbolReplica::of_trades(symbol, TradeRun::default().with_log(log), now)
+        };
+        let replicas: Vec<_> = runs.map(replica).filter(|replica| !self.has_expired(replica, now)).collect();
+        if !replicas.is_empty() {
+            self.restore_replicas(replicas, is_shared);
+        }
+    }
+
+    fn restore_replicas(&self, replicas: Vec<SymbolReplica>, is_shared: bool) {
+        let now = self.0.publisher.clock.now();
+        let mut by_shard = BTreeMap::<_, Vec<_>>::new();
+        for replica in replicas {
+            if !mutated(Mutation::SavedEpochsIgnored) {
+                self.0.publisher.epochs.observe(replica.stamp.epoch);
+            }
+            by_shard.entry(self.shard_of(&replica.symbol)).or_default().push(replica);
+        }
+
         let mut for_owners = BTreeMap::<_, Vec<_>>::new();
         let epoch = self.0.publisher.epochs.open(now.unix_us.unsigned_abs());
         for (shard, replicas) in by_shard {
@@ -205,7 +240,6 @@ impl Market {
             }
         }
         self.send_replicas(for_owners);
-        unreadable
     }
 
     /// Says whether nodes that have not started yet may have newer values in their folders. In this time, saved values

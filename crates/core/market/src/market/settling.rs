@@ -24,6 +24,7 @@ impl Market {
             || peer_state.is_resyncing()
             || !self.may_open()
             || self.0.shards.iter().any(|shard| shard.lock().has_pending_handovers())
+            || self.has_forks()
             || !peer_state.derived_transfer.is_idle()
     }
 }

@@ -3,16 +3,16 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::future::join;
+use tickwire_bars::{Bars, DueSymbols, TradeBar, metrics::QUEUE_DEPTH};
 use tickwire_quotes::{BatchParts, FieldNames, Indexed};
 
 use super::Market;
 use crate::{
     Rejected, Symbol,
     aggregator::SymbolSummary,
-    bars::{Bars, TradeBar, metrics::QUEUE_DEPTH},
     instruments::Splits,
     statistics::day::TradingDays,
-    summary::{DayRules, Summary, due::DueSummaries, from_bars::DailyBars},
+    summary::{DayRules, Summary, from_bars::DailyBars},
 };
 
 /// The most summaries that are compared under one lock of a shard.
@@ -87,7 +87,7 @@ impl Market {
 
     /// The symbols that wait for [`check_summaries`](Self::check_summaries).
     #[must_use]
-    pub fn due_summaries(&self) -> &DueSummaries {
+    pub fn due_summaries(&self) -> &DueSymbols {
         &self.0.budget.due_summaries
     }
 
@@ -153,8 +153,8 @@ impl Market {
         // Under the lock, no record can get between the summaries and the places in the queues of the bars.
         let reads = {
             let mut aggregator = shard.lock();
-            symbols.iter().for_each(|symbol| aggregator.begin_bar_check(symbol));
-            join(mid.daily_bars_in_turn(&symbols), trades.daily_bars_in_turn(&symbols))
+            let checked: Vec<_> = symbols.iter().map(|it| (it.clone(), aggregator.begin_bar_check(it))).collect();
+            join(mid.daily_bars_in_turn(&checked), trades.daily_bars_in_turn(&checked))
         };
         let (Some(mid), Some(traded)) = reads.await else { return };
 

@@ -1,5 +1,6 @@
 //! The public interface of the market: on a single node, during crashes, at capacity, and on two nodes.
 
+mod bars;
 mod labels;
 mod model;
 mod released_formats;
@@ -309,6 +310,7 @@ fn tap_gets_every_update_and_its_panic_affects_no_quote() {
         peers: node,
         pubsub,
         clock: Clock::system(),
+        bars: None,
         taps: vec![tap],
         recorder: None,
     };

@@ -13,6 +13,7 @@ use std::{
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use parking_lot::Mutex;
+use tickwire_bars::TradeMutation;
 use tickwire_faults::mutated;
 use tickwire_pubsub::{
     Broadcast, Epoch, MergedUpdates, NodeId, Payload, Role, Sink, SinkId, Stamp, Subscription, Topic,
@@ -27,7 +28,7 @@ use super::{
     trades::{FOLLOWED_PER_ANSWER, RETRY_PAUSE},
 };
 use crate::{
-    LatestError, Since, Symbol, TRADES_EVENT, TRADES_PER_MESSAGE, TradeMutation, TradePage, metrics,
+    LatestError, Since, Symbol, TRADES_EVENT, TRADES_PER_MESSAGE, TradePage, metrics,
     trades::{
         FULL_MESSAGE_PAUSE, Follower, Outgoing, ReadOrder, TradeQuery, internal_topic, symbol_of_internal_topic, wire,
     },

@@ -68,6 +68,10 @@ impl Directory {
         self.view.local()
     }
 
+    pub(crate) fn view(&self) -> &Arc<View> {
+        &self.view
+    }
+
     /// The state of this node in the cluster.
     pub(crate) fn state(&self) -> Option<MemberState> {
         self.view.member(self.view.local()).map(|member| member.state)

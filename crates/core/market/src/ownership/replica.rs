@@ -1,18 +1,20 @@
 //! The value and the state of a symbol outside its owner's shard.
 
+use std::time::Duration;
+
 use tickwire_faults::mutated;
 use tickwire_pubsub::{Broadcast, Epoch, Stamp};
+use tickwire_timing::event_us;
 
 use crate::{
     Latest, Moment, RecoveryMutation, Status, Symbol,
     books::owned::HandedBook,
     caveats::{Caveats, Lateness},
-    clock::event_us,
     dedupe::{HandedId, PublisherMarks},
     halt::HaltMutation,
     recency::RecencyMutation,
-    summary::wire::EncodedSummary,
-    trades::TradeRun,
+    summary::{Summary, wire::EncodedSummary},
+    trades::{LedgerCopy, TradeRun},
     value::Value,
 };
 
@@ -59,6 +61,35 @@ pub(crate) struct SymbolReplica {
 }
 
 impl SymbolReplica {
+    /// A symbol of which only the trades are known. Its owner derives the value and the summary from them.
+    pub(crate) fn of_trades(symbol: Symbol, run: TradeRun, now: Moment) -> Self {
+        let age_us = run.records.last().map_or(0, |last| now.unix_us.abs_diff(last.booked_us()));
+        Self {
+            symbol,
+            stamp: Stamp { epoch: run.last.epoch, seq: 0 },
+            value: Value::default(),
+            accepted: now.before(Duration::from_micros(age_us)),
+            marks: PublisherMarks::default(),
+            caveats: Caveats::default(),
+            summary: Some(EncodedSummary::of(&Summary::unseeded())),
+            trades: Some(Box::new(run)),
+        }
+    }
+
+    /// Its trades, with the summary that counts them.
+    pub(crate) fn ledger(&self) -> Option<LedgerCopy> {
+        Some(self.with_run(self.trades.as_deref()?.clone()))
+    }
+
+    pub(crate) fn take_ledger(&mut self) -> Option<LedgerCopy> {
+        let run = self.trades.take()?;
+        Some(self.with_run(*run))
+    }
+
+    fn with_run(&self, run: TradeRun) -> LedgerCopy {
+        LedgerCopy { symbol: self.symbol.clone(), run, summary: self.summary.clone() }
+    }
+
     /// Whether it has the remembered trades of a node that has stopped. No other folder has them.
     pub(crate) fn has_final_trades(&self) -> bool {
         self.trades.as_ref().is_some_and(|run| run.is_final)

@@ -11,7 +11,7 @@ use tickwire_pubsub::{
     NodeId,
     wire::{WireError, epoch_from_wire, epoch_to_wire, stamp_from_wire, stamp_to_wire},
 };
-use tickwire_quotes::REFUSED_PREFIX;
+use tickwire_quotes::{REFUSED_PREFIX, decimal_from_wire, decimal_to_wire};
 
 use super::{
     Claim, ClaimMessage, Forgotten, Freshness, HandoverState, RemovalCause, SymbolReplica,
@@ -27,7 +27,7 @@ use crate::{
     summary::wire::EncodedSummary,
     trades::wire::{run_from_wire, run_to_wire},
     value::Value,
-    wire::{decimal_from_wire, decimal_to_wire, symbol_from_wire, ts_from_wire, ts_to_wire},
+    wire::{symbol_from_wire, ts_from_wire, ts_to_wire},
 };
 
 /// A one-way message from the market of another node.
@@ -132,7 +132,7 @@ pub(crate) fn decode_message(bytes: &Bytes, now: Moment) -> Result<Message, Wire
     })
 }
 
-fn claim_to_wire(message: &ClaimMessage, now: Moment) -> pb::Claim {
+pub(crate) fn claim_to_wire(message: &ClaimMessage, now: Moment) -> pb::Claim {
     let Claim { epoch, handovers, owner } = &message.claim;
     let ts = message.fresh.and_then(|fresh| fresh.ts);
     pb::Claim {
@@ -148,7 +148,7 @@ fn claim_to_wire(message: &ClaimMessage, now: Moment) -> pb::Claim {
     }
 }
 
-fn claim_from_wire(claim: &pb::Claim, now: Moment) -> Result<ClaimMessage, WireError> {
+pub(crate) fn claim_from_wire(claim: &pb::Claim, now: Moment) -> Result<ClaimMessage, WireError> {
     Ok(ClaimMessage {
         symbol: symbol_from_wire(&claim.symbol).map_err(|_| WireError::Field("claim.symbol"))?,
         claim: Claim {
@@ -163,7 +163,7 @@ fn claim_from_wire(claim: &pb::Claim, now: Moment) -> Result<ClaimMessage, WireE
     })
 }
 
-fn replica_to_wire(replica: &SymbolReplica, now: Moment) -> pb::Copy {
+pub(crate) fn replica_to_wire(replica: &SymbolReplica, now: Moment) -> pb::Copy {
     named_replica_to_wire(Bytes::copy_from_slice(replica.symbol.as_str().as_bytes()), replica, now)
 }
 
@@ -191,7 +191,7 @@ pub(crate) fn marks_from_wire(encoded: &[pb::Mark]) -> DecodedMarks {
     marks
 }
 
-fn replica_from_wire(replica: pb::Copy, now: Moment) -> Result<SymbolReplica, WireError> {
+pub(crate) fn replica_from_wire(replica: pb::Copy, now: Moment) -> Result<SymbolReplica, WireError> {
     let marks = marks_from_wire(&replica.marks);
     let caveats = Caveats { lateness: marks.lateness(), trading: replica.trading.map(decode_trading).transpose()? };
     let (accepted, value) = value_from_wire(replica.value.as_ref().ok_or(WireError::Field("copy.value"))?, now)?;
@@ -215,9 +215,15 @@ pub(crate) fn encode_stored(replica: &SymbolReplica, now: Moment) -> Bytes {
 /// Decodes a replica from a store. Only here, the time of another run is compared with the current one. If the clock has gone back since, the true age
 /// is unknown, and the difference stands for it.
 pub(crate) fn decode_stored(bytes: Bytes, now: Moment) -> Result<SymbolReplica, WireError> {
+    Ok(decode_saved(bytes, now)?.0)
+}
+
+/// The same with the time of the save.
+pub(crate) fn decode_saved(bytes: Bytes, now: Moment) -> Result<(SymbolReplica, i64), WireError> {
     let stored = pb::StoredSymbol::decode(bytes)?;
-    let since = now.unix_us.abs_diff(stored.saved);
-    replica_from_wire(stored.newest.ok_or(WireError::Field("stored.newest"))?, now.before(Duration::from_micros(since)))
+    let since = Duration::from_micros(now.unix_us.abs_diff(stored.saved));
+    let replica = replica_from_wire(stored.newest.ok_or(WireError::Field("stored.newest"))?, now.before(since))?;
+    Ok((replica, stored.saved))
 }
 
 fn value_to_wire(value: &Value, accepted: Moment, now: Moment) -> pb::Value {

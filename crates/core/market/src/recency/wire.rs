@@ -9,14 +9,14 @@ use tickwire_proto::mesh::v1::{
     self as pb,
     recency::{Confirmed, Notice as WireNotice, Refused},
 };
-use tickwire_quotes::{NamedFields, Notice, Recency, TradingStatus};
+use tickwire_quotes::{NamedFields, Notice, Recency, TradingStatus, decimal_from_wire, decimal_to_wire};
 
 use super::RecencyMutation;
 use crate::{
     Quote, Rejection,
     books::wire::decode_record,
     ownership::wire::micros,
-    wire::{decimal_from_wire, decimal_to_wire, fields_from_wire, record_from_wire},
+    wire::{fields_from_wire, record_from_wire},
 };
 
 /// `None` for a punctual record that has only market data.

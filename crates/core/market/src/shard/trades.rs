@@ -5,16 +5,15 @@ use std::{
     sync::Arc,
 };
 
+use tickwire_faults::panic_message;
 use tickwire_pubsub::{Payload, Role, Topic};
 
 use super::{Outcome, ShardPublisher};
 use crate::{
-    Moment, Symbol, TapUpdate, TradeChange,
+    Moment, TapUpdate,
     aggregator::Aggregator,
     metrics,
-    panic_message::panic_message,
     publication::{Publications, message},
-    tap::{BarsTap, ChangedAuction},
     trades::{TradeRun, wire::encode_run},
 };
 
@@ -36,29 +35,13 @@ impl ShardPublisher {
         updates
     }
 
-    /// Tells the taps which symbols have a gap in their trades.
-    pub(crate) fn mark_trade_gaps(&self, aggregator: &mut Aggregator, now: Moment) {
-        for symbol in aggregator.take_trade_gaps() {
-            self.revise_trades(&symbol, now, &[], &[]);
-        }
-    }
-
-    pub(crate) fn revise_trades(
-        &self,
-        symbol: &Symbol,
-        now: Moment,
-        changes: &[TradeChange],
-        auctions: &[(usize, ChangedAuction)],
-    ) {
-        self.with_each_tap(|tap| match tap.as_bars() {
-            Some(BarsTap::Trade(bars)) => bars.queue_revision(symbol, now.unix_us, changes, auctions),
-            _ => tap.revise_trades(symbol, now.unix_us, changes),
-        });
+    /// Whether the bars are so far behind that they can take no further trades.
+    pub(super) fn are_trade_bars_busy(&self) -> bool {
+        self.bars.as_ref().is_some_and(|bars| bars.trades.is_queue_full())
     }
 
     /// Gives the trades of the batch to the taps and to the nodes with readers.
     pub(super) fn finish_traded(&self, aggregator: &mut Aggregator, now: Moment, outcome: &mut Outcome) {
-        self.mark_trade_gaps(aggregator, now);
         let mut batches = Vec::new();
         let publish = |topic: &Topic, run: TradeRun| {
             let payload = Payload::Binary(encode_run(&run));
@@ -67,13 +50,13 @@ impl ShardPublisher {
             batches.push(Arc::new(batch));
         };
         let wanted = |topic: &Topic| self.pubsub.wants(topic);
-        let count = aggregator.finish_traded(now, wanted, publish, |trades, auctions| {
-            self.with_each_tap(|tap| match tap.as_bars() {
-                Some(BarsTap::Trade(bars)) => {
-                    outcome.report.without_bar += bars.queue_trades(trades, auctions, &mut outcome.receipts)
-                }
-                _ => tap.offer_trades(trades),
+        let count = aggregator.finish_traded(now, wanted, publish, |trades, facts| {
+            self.with_bars(|bars| {
+                outcome.report.without_bar += bars.trades.queue_trades(trades, facts, &mut outcome.pending.receipts)
             });
+            if !facts.is_repeated {
+                self.with_each_tap(|tap| tap.offer_trades(trades));
+            }
         });
         metrics::trades_accepted(count);
         // The nodes of readers fetch the trades that they miss after a panic.

@@ -1,12 +1,10 @@
 //! The newest trading day of a symbol, as its [summary](crate::summary) shows it. Pure.
 
+use tickwire_bars::{Amount, AnyBar, BarPrice};
+use tickwire_calendar::date_of;
+
 use super::Statistics;
-use crate::{
-    Decimal,
-    bars::{Amount, AnyBar, BarPrice},
-    calendar::dates::date_of,
-    instruments::Splits,
-};
+use crate::{Decimal, instruments::Splits};
 
 /// A day in one series of bars.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -4,12 +4,10 @@ use std::sync::Arc;
 
 use hashbrown::HashMap;
 use parking_lot::Mutex;
+use tickwire_bars::{Activity, Bar, Bars, Interval, Revised, SeriesBar, TradeBar};
 
-use super::{Activity, Statistics};
-use crate::{
-    Symbol,
-    bars::{Bar, Bars, Interval, Revised, SeriesBar, TradeBar},
-};
+use super::Statistics;
+use crate::Symbol;
 
 /// The bars that the statistics are merged from. The period of 24 hours begins at the start of such a bar.
 const INTERVAL: Interval = Interval::FiveMinutes;

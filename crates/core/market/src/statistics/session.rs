@@ -2,7 +2,8 @@
 
 use std::{iter::successors, sync::Arc};
 
-use crate::{bars::Interval, calendar::MarketHours};
+use tickwire_bars::Interval;
+use tickwire_calendar::MarketHours;
 
 /// How many periods are searched for the next opening or close. A day without a change is one period.
 const PERIODS_MAX: usize = 60;
@@ -51,8 +52,9 @@ pub fn end_of_bar(start: i64, interval: Interval, hours: Option<&MarketHours>) -
 
 #[cfg(test)]
 mod tests {
+    use tickwire_calendar::Calendar;
+
     use super::*;
-    use crate::calendar::Calendar;
 
     fn hours(days: &str) -> Arc<MarketHours> {
         let file = format!(r#"{{"entries": {{"A": {{"exchangeTimeZone": "America/New_York", {days}}}}}}}"#);

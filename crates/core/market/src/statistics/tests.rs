@@ -1,12 +1,10 @@
 mod recorded;
 
+use tickwire_bars::{Activity, Bars, BarsConfig};
 use tickwire_pubsub::Stamp;
 
 use super::*;
-use crate::{
-    Symbol, TapUpdate, UpdateTap as _,
-    bars::{Bars, BarsConfig},
-};
+use crate::{Symbol, TapUpdate, UpdateTap as _};
 
 const MINUTE: i64 = 60_000_000;
 const DAY: i64 = 24 * 60 * MINUTE;

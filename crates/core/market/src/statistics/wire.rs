@@ -2,15 +2,13 @@
 
 use bytes::Bytes;
 use prost::Message as _;
+use tickwire_bars::{Activity, SeriesAnswer, TradeBar, decode_series_answer, encode_series_answer};
 use tickwire_proto::mesh::v1 as pb;
 use tickwire_pubsub::wire::WireError;
+use tickwire_quotes::{decimal_from_wire, decimal_to_wire};
 
-use super::{Activity, Statistics};
-use crate::{
-    Decimal,
-    bars::{SeriesAnswer, TradeBar, decode_series_answer, encode_series_answer},
-    wire::{decimal_from_wire, decimal_to_wire},
-};
+use super::Statistics;
+use crate::Decimal;
 
 /// Encodes statistics for another node. Without statistics, the result is empty.
 #[must_use]

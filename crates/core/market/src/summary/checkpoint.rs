@@ -1,13 +1,12 @@
 //! How a delayed copy takes the summary of its original.
 
+use tickwire_bars::{BarPrice, DayRange};
+
 use super::{
     Summary,
     series::{Day, Series},
 };
-use crate::{
-    Decimal,
-    bars::{BarPrice, DayRange},
-};
+use crate::Decimal;
 
 /// What only originals and their copies keep.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -4,27 +4,16 @@
 //! remain after a cancellation if some trades have left the deduplication window. They can also lack data that the
 //! summary has, so a live bar replaces a day only if it has more prices.
 
+use tickwire_bars::{AnyBar, BarPrice, DailyBar};
+use tickwire_calendar::MarketHours;
+
 use super::{
     Addition, Summary,
     series::{Close, Day, Prices, Series},
 };
-use crate::{
-    bars::{AnyBar, BarPrice},
-    calendar::MarketHours,
-};
 
 /// The most prices that can wait for the bars. After more, the check begins again.
 const LATER_MAX: usize = 10_000;
-
-/// One of the newest daily bars of a series.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct DailyBar {
-    pub(crate) start: i64,
-    /// `None` if an import has removed it.
-    pub(crate) bar: Option<AnyBar>,
-    /// The version of the import that has set it, or 0.
-    pub(crate) import: u64,
-}
 
 /// The bars of both series, each with the oldest first.
 #[derive(Debug, Default)]
@@ -205,8 +194,11 @@ impl Day {
             if self.accepted_us > bar.import.cast_signed() && !self.needs_repair {
                 bar.continue_with(self);
             }
-        } else if self.needs_repair && is_as_recent && bar.size(is_traded) >= self.size(is_traded) {
+        } else if self.needs_repair && (is_as_recent || is_traded) && bar.size(is_traded) >= self.size(is_traded) {
+            // The bar has a gap if it could not be repaired either.
+            let gap_us = bar.gap_us;
             bar.keep_marks_of(self);
+            bar.gap_us = bar.gap_us.max(gap_us);
             if let Some((prices, own)) = bar.prices.as_mut().zip(self.prices.as_ref()) {
                 prices.auction.clone_from(&own.auction);
             }

@@ -1,10 +1,11 @@
 //! Unites the summaries of different owners of a symbol. Usually, one is an earlier copy of the other.
 
+use tickwire_bars::BarPrice;
+
 use super::{
     Addition, FeedStart, Summary,
     series::{Day, Prices, Series},
 };
-use crate::bars::BarPrice;
 
 impl Summary {
     /// Takes what a replica or a saved summary knows in addition. Returns whether the days have changed.

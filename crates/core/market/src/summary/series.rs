@@ -2,10 +2,9 @@
 
 use std::ops::RangeInclusive;
 
-use crate::{
-    Decimal,
-    bars::{Interval, TradeTotals},
-};
+use tickwire_bars::{Interval, TradeTotals};
+
+use crate::Decimal;
 
 const MINUTE_US: i64 = Interval::Minute.micros();
 
@@ -377,7 +376,9 @@ impl Prices {
         let was_close = old.ts >= self.last_ts && self.auction.is_none();
 
         if was_close {
-            let recent = remembered.priced_in(old.ts.saturating_sub(MINUTE_US)..=old.ts);
+            // Prices from a daily bar do not know the time of their close, so there can be later trades.
+            let until = if self.last_ts == i64::MIN { old.ts.saturating_add(24 * 60 * MINUTE_US) } else { old.ts };
+            let recent = remembered.priced_in(old.ts.saturating_sub(MINUTE_US)..=until);
             if let Some(newest) = recent.iter().rfind(|trade| trade.day == old.day) {
                 self.close = newest.price;
                 self.last_ts = newest.ts;

@@ -1,5 +1,7 @@
 //! The trading days that readers see.
 
+use tickwire_bars::{AnyBar, Bar, BarPrice, TradeTotals};
+use tickwire_calendar::MarketHours;
 use tickwire_quotes::DayFigure;
 
 use super::{
@@ -8,8 +10,6 @@ use super::{
     stated::StatedDay,
 };
 use crate::{
-    bars::{AnyBar, Bar, BarPrice, TradeTotals},
-    calendar::MarketHours,
     instruments::Splits,
     statistics::day::{TradingDay, TradingDays},
 };

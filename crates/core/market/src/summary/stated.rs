@@ -1,9 +1,10 @@
 //! The figures that a publisher has stated for a trading day. Later prices and trades continue them.
 
+use tickwire_bars::Amount;
 use tickwire_quotes::DayFigure;
 
 use super::{Addition, StatedAt};
-use crate::{Decimal, bars::Amount};
+use crate::Decimal;
 
 /// The current day, and the next one whose figures arrive before its open.
 const DAYS_MAX: usize = 2;

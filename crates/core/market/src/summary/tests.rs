@@ -1,9 +1,9 @@
 use std::ops::RangeInclusive;
 
 use proptest::prelude::*;
+use tickwire_bars::{AnyBar, Bar};
 
 use super::{from_bars::DailyBars, wire::EncodedSummary, *};
-use crate::bars::{AnyBar, Bar};
 
 /// A price at noon of a day of January 1970.
 fn mid(date: i64, price: &str) -> Addition {
@@ -136,7 +136,7 @@ fn mid_prices_do_not_widen_the_stated_range_of_trades() {
 fn restated_figures_end_the_mark_of_a_lost_owner() {
     let first = traded(1, "10");
     let mut summary = summary_of(&[first]);
-    summary.note_loss(true, None, first.ts);
+    summary.note_lost_trades(true, None, first.ts);
     add(&mut summary, &later(first, 1));
     assert!(shown(&summary, "").ends_with('?'));
     state(&mut summary, later(first, 2), "day_open=9 day_high=12 day_low=8 day_volume=500").unwrap();
@@ -150,7 +150,7 @@ fn import_supplies_the_previous_close_and_leaves_the_live_day() {
         AnyBar::from(Bar { start: 0, open: close, high: close, low: close, close, count: 1, revision: 0, gap: false });
     let mut summary = summary_of(&[mid(2, "10")]);
     summary.take_bars(&DailyBars {
-        mid: vec![from_bars::DailyBar { start: 0, bar: Some(bar), import: 1 }],
+        mid: vec![tickwire_bars::DailyBar { start: 0, bar: Some(bar), import: 1 }],
         traded: vec![],
     });
     assert_eq!(shown(&summary, ""), "1970-01-02 mid 2");

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use prost::encoding::{decode_varint, encode_varint};
 use smol_str::SmolStr;
+use tickwire_bars::{AcceptedPeriod, Amount, TradeTotals};
 
 use super::{
     FeedStart, StatedAt, Summary,
@@ -16,10 +17,7 @@ use super::{
     series::{Close, ClosingAuction, Day, Prices, Series},
     stated::{Figure, StatedDay, StatedDays},
 };
-use crate::{
-    Decimal,
-    bars::{AcceptedPeriod, Amount, TradeTotals},
-};
+use crate::Decimal;
 
 const FORMAT: u8 = 1;
 

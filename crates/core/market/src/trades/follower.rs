@@ -8,12 +8,11 @@ use std::{
     time::{Duration, Instant},
 };
 
+use tickwire_bars::TradeMutation;
 use tickwire_faults::mutated;
 use tickwire_pubsub::{Epoch, Stamp};
 
-use super::{
-    ReadOrder, TRADES_PER_MESSAGE, TradeMutation, TradePage, TradeQuery, TradeRecord, TradeRun, page::message_json,
-};
+use super::{ReadOrder, TRADES_PER_MESSAGE, TradePage, TradeQuery, TradeRecord, TradeRun, page::message_json};
 
 /// The trades that are kept after they were sent. A merged message needs the thousand before a message that may have waited.
 const SENT_KEPT: usize = 2 * TRADES_PER_MESSAGE;

@@ -1,6 +1,8 @@
 //! The remembered trades of one symbol.
 
-mod restart;
+mod copies;
+mod forks;
+mod replay;
 
 use std::{
     borrow::Cow,
@@ -12,23 +14,23 @@ use std::{
 
 use hashbrown::{DefaultHashBuilder, HashTable};
 use tickwire_faults::mutated;
-use tickwire_pubsub::{Epoch, NodeId, Stamp};
+use tickwire_pubsub::{Epoch, Stamp};
 use tickwire_quotes::Auction;
 
+pub(crate) use self::{forks::Fork, replay::Replayed};
+use tickwire_bars::{ChangedAuction, Head, Position, TradeMutation};
+
 use super::{
-    Horizon, ReadOrder, TradeMutation, TradePage, TradeQuery, TradeRecord, TradeRun, TradesConfig, page::is_before_all,
+    Horizon, Lineage, ReadOrder, TradePage, TradeQuery, TradeRecord, TradeRun, TradesConfig, page::is_before_all,
     record::ID_REUSE_US, records::Records,
 };
-use crate::{LastTrade, Quote, Rejection, TapTrade, TradeAction, TradeChange, TradeTerms, tap::ChangedAuction};
+use crate::{LastTrade, Quote, Rejection, TapTrade, TradeAction, TradeChange, TradeEffect, TradeTerms};
 
 /// The most trades with the newest time that a store gets. Any others with this time are refused after a restart.
 const TAIL_MAX: u64 = 16;
 
-/// A new owner sends its replica nodes this many trades again. They may not have got the last ones of the former owner.
-const RESENT_MAX: u64 = 256;
-
-/// The most earlier trades of a symbol that a new replica node gets. They take about 1 MiB.
-const COPIED_MAX: u64 = 20_000;
+/// The most records that stay beyond the usual limits, because no second node or no saved bar has them yet.
+const NEEDED_MAX: usize = 50_000;
 
 /// The memory for the place of a record in the index, which can be less than half full.
 const INDEX_BYTES: usize = 12;
@@ -36,8 +38,8 @@ const INDEX_BYTES: usize = 12;
 /// The memory for an entry in one of the trees, with unused capacity.
 const TREE_ENTRY_BYTES: usize = 48;
 
-/// The numbers of the records that set prices now, by their [order](TradeRecord::order).
-type Priced = BTreeMap<(i64, u64), u64>;
+/// The number of the newest record of each trade, by its [order](TradeRecord::order).
+type ByTime = BTreeMap<(i64, u64), u64>;
 
 /// The lower half of a record's number. A ledger has far fewer records than that can tell apart.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -85,6 +87,23 @@ pub(crate) struct Booking {
     pub(crate) auction: ChangedAuction,
     /// Whether [`Ledger::last_price`] has changed.
     pub(crate) is_last_changed: bool,
+    pub(crate) follows_gap: bool,
+    /// Whether the publisher has sent the time of the trade.
+    pub(crate) is_timed: bool,
+}
+
+impl Booking {
+    /// `old` is the record of the same trade before a correction or a cancellation.
+    #[inline]
+    fn of(old: Option<&TradeRecord>, new: &TradeRecord) -> Self {
+        Self {
+            change: TradeChange { removed: old.and_then(TradeRecord::for_taps), added: new.for_taps() },
+            auction: ChangedAuction { removed: old.and_then(|old| old.auction), added: new.auction },
+            is_last_changed: false,
+            follows_gap: new.follows_gap,
+            is_timed: new.sent_ts().is_some(),
+        }
+    }
 }
 
 /// The newest records of a symbol, numbered without gaps. Each trade that was ever accepted is either in the index or behind the horizon, unless it
@@ -95,16 +114,15 @@ pub(crate) struct Ledger {
     tenure: Option<Tenure>,
     last: Stamp,
     epoch_start: u64,
-    /// The position from which this owner has continued.
-    inherited: Stamp,
+    lineage: Lineage,
     records: Records,
-    /// The number of the last record, if the ledger has begun with the trades that a stopped node has saved.
-    restored_seq: Option<u64>,
+    /// When the last record was accepted.
+    accepted_us: i64,
     /// The number of the newest record of each trade with an id.
     index: HashTable<ShortSeq>,
     hasher: DefaultHashBuilder,
     /// Only corrections and late trades need it, so the first of them builds it.
-    priced: OnceCell<Priced>,
+    by_time: OnceCell<ByTime>,
     /// The numbers of corrections and cancellations, each after the number of its trade.
     changes: BTreeSet<(u64, u64)>,
     forgotten: Horizon,
@@ -113,30 +131,50 @@ pub(crate) struct Ledger {
     last_price: Option<LastPrice>,
     /// The latest event time.
     newest_ts: Option<i64>,
-    /// The number of the last record that the replica nodes were sent.
-    replicated: u64,
-    /// The position of the last record that was taken for the trade log.
-    logged: Stamp,
-    /// The replica nodes that were also sent all earlier records.
-    pub(crate) copied_to: Vec<NodeId>,
+    /// The records up to this number can survive a crash of their owner.
+    committed: u64,
+    /// Whether it lacks no acknowledged trade, except for losses that are marked.
+    pub(crate) is_intact: bool,
+    /// Whether it has got trades from a publisher or from a running owner, and not only from stores.
+    pub(crate) is_live: bool,
+    /// The newest bars that are safe from a crash.
+    head: Option<Head>,
+    /// A replay from that head reads the records after this number.
+    replayed_after: u64,
+    /// The end of a long time in which no node took trades, until the next one comes.
+    pub(crate) unattended_until: Option<i64>,
 }
 
 impl Ledger {
-    /// Makes it the owner's ledger. Returns `true` if it was not, or if the symbol was elsewhere in between. Trades may be missing then, so a new epoch
-    /// begins.
-    pub(crate) fn enter(&mut self, tenure: Tenure) -> bool {
-        if self.tenure.replace(tenure) == Some(tenure) {
-            return false;
+    #[inline]
+    pub(crate) fn is_owned_in(&self, tenure: Tenure) -> bool {
+        self.tenure == Some(tenure)
+    }
+
+    /// Makes it the owner's ledger. Readers may have seen trades that it lacks, so a new epoch begins.
+    pub(crate) fn enter(&mut self, tenure: Tenure) {
+        self.committed = 0;
+        self.lineage = self.next_lineage(tenure.epoch);
+        if self.tenure.replace(tenure).is_none() {
+            self.lineage.branch = self.lineage.inherited;
+            self.lineage.inherited_ts = self.newest_ts;
         }
-        self.replicated = self.last.seq;
-        self.inherited = self.last;
-        self.copied_to.clear();
         if self.last.seq == 0 || !mutated(TradeMutation::EpochContinuedAfterCrash) {
             // A node can own a symbol twice within one epoch, so the handovers tell the two periods apart.
             self.last.epoch = Epoch { node: tenure.epoch.node.wrapping_add(tenure.handovers.into()), ..tenure.epoch };
             self.epoch_start = self.last.seq;
         }
-        true
+    }
+
+    /// The lineage of an epoch that begins now.
+    fn next_lineage(&self, epoch: Epoch) -> Lineage {
+        let patched = if self.is_intact { self.lineage.patched } else { epoch.clock };
+        Lineage { inherited: self.newest(), patched, ..self.lineage }
+    }
+
+    /// Makes it a copy, because its symbol has left this node.
+    pub(crate) fn leave(&mut self) {
+        self.tenure = None;
     }
 
     /// Whether a record may be about a trade that is saved and not loaded yet. `start_us` is the start of the node.
@@ -147,6 +185,7 @@ impl Ledger {
 
     /// Applies a trade, a correction or a cancellation. `None` for a repetition.
     pub(crate) fn book(&mut self, quote: &Quote, terms: TradeTerms, now_us: i64) -> Result<Option<Booking>, Rejection> {
+        self.is_live = true;
         let id = quote.id().cloned().unwrap_or_default();
         let known = self.seq_of(&id, quote, terms);
         match (terms.action, known, quote.last()) {
@@ -163,6 +202,8 @@ impl Ledger {
                     accepted_us: now_us,
                     original: self.last.seq + 1,
                     changed_ts: 0,
+                    changed_us: 0,
+                    follows_gap: terms.follows_gap,
                     action: TradeAction::New,
                     side: terms.side,
                     effect: terms.effect.unwrap_or_default(),
@@ -170,21 +211,36 @@ impl Ledger {
                 })))
             }
             _ => {
-                let known = known.and_then(|seq| self.get(seq)).ok_or_else(|| Rejection::unknown_trade(&id))?;
-                self.change(known.into_owned(), quote, terms)
+                let known = known.and_then(|seq| self.get(seq)).map(Cow::into_owned);
+                self.change(&known.ok_or_else(|| Rejection::unknown_trade(&id))?, quote, terms, now_us)
             }
         }
     }
 
     fn add(&mut self, record: TradeRecord) -> Booking {
-        let change = TradeChange { removed: None, added: record.for_taps() };
-        let auction = ChangedAuction { removed: None, added: record.auction };
-        Booking { change, auction, is_last_changed: self.push(record) }
+        let booking = Booking::of(None, &record);
+        Booking { is_last_changed: self.push(record), ..booking }
+    }
+
+    /// Appends a correction or a cancellation.
+    fn add_change(&mut self, old: &TradeRecord, new: TradeRecord) -> Booking {
+        let booking = Booking::of(Some(old), &new);
+        let before = self.last_price;
+        self.push(new);
+        Booking { is_last_changed: self.last_price != before, ..booking }
     }
 
     #[cold]
-    fn change(&mut self, old: TradeRecord, quote: &Quote, terms: TradeTerms) -> Result<Option<Booking>, Rejection> {
-        let mut new = TradeRecord { action: terms.action, changed_ts: quote.ts().unwrap_or_default(), ..old.clone() };
+    fn change(
+        &mut self,
+        old: &TradeRecord,
+        quote: &Quote,
+        terms: TradeTerms,
+        now_us: i64,
+    ) -> Result<Option<Booking>, Rejection> {
+        let changed_ts = quote.ts().unwrap_or_default();
+        let mut new =
+            TradeRecord { action: terms.action, changed_ts, changed_us: now_us, follows_gap: false, ..old.clone() };
         if let Some(last) = quote.last() {
             new.price = last.price;
             new.size = last.size.or(old.size);
@@ -192,17 +248,13 @@ impl Ledger {
             new.effect = terms.effect.unwrap_or(old.effect);
             new.auction = terms.auction.or(old.auction);
         }
-        if self.is_repeated_change(&old, &new, quote) {
+        if self.is_repeated_change(old, &new, quote) {
             return Ok(None);
         }
         if old.action == TradeAction::Cancel {
             return Err(Rejection::unknown_trade(&old.id));
         }
-        let change = TradeChange { removed: old.for_taps(), added: new.for_taps() };
-        let auction = ChangedAuction { removed: old.auction, added: new.auction };
-        let before = self.last_price;
-        self.push(new);
-        Ok(Some(Booking { change, auction, is_last_changed: self.last_price != before }))
+        Ok(Some(self.add_change(old, new)))
     }
 
     /// A correction without a time can return to earlier values. So it only repeats an earlier one if it has the same time, or if the trade is gone.
@@ -241,36 +293,38 @@ impl Ledger {
         }
         let order = record.order();
         self.newest_ts = self.newest_ts.max(Some(order.0));
+        self.accepted_us = record.booked_us();
+        if self.last.seq == self.epoch_start {
+            self.lineage.inherited_ts.get_or_insert(order.0);
+        }
         let was_last = self.last_price.is_some_and(|last| last.order == order);
         let is_last = record.sets_last() && self.last_price.is_none_or(|last| last.order <= order);
         if is_last {
             self.last_price = Some(LastPrice::of(&record));
         }
         self.index_next(&record);
-        if let Some(priced) = self.priced.get_mut() {
-            note_price(priced, &record, self.last.seq + 1);
+        if let Some(by_time) = self.by_time.get_mut() {
+            by_time.insert(order, self.last.seq + 1);
         }
         if record.action != TradeAction::New {
             self.changes.insert((record.original, self.last.seq + 1));
+            self.replayed_after = self.replayed_after.min(record.original.saturating_sub(1));
         }
         self.records.push(record);
         self.last.seq += 1;
         if was_last && !is_last {
-            self.last_price =
-                self.priced().values().next_back().and_then(|seq| self.get(*seq)).as_deref().map(LastPrice::of);
+            let mut earlier = self.by_time().range(..order).rev().filter_map(|(_, seq)| self.get(*seq));
+            self.last_price = earlier.find(|record| record.sets_last()).as_deref().map(LastPrice::of);
         }
         is_last
     }
 
     #[cold]
-    fn priced(&self) -> &Priced {
-        self.priced.get_or_init(|| {
-            let mut priced = Priced::new();
-            self.records
-                .iter()
-                .zip(self.before() + 1..)
-                .for_each(|(record, seq)| note_price(&mut priced, &record, seq));
-            priced
+    fn by_time(&self) -> &ByTime {
+        self.by_time.get_or_init(|| {
+            let mut by_time = ByTime::new();
+            by_time.extend(self.records.iter().map(|record| record.order()).zip(self.before() + 1..));
+            by_time
         })
     }
 
@@ -296,7 +350,9 @@ impl Ledger {
 
     /// The newest record of a trade that another ledger has.
     fn find(&self, other: &TradeRecord) -> Option<Cow<'_, TradeRecord>> {
-        self.with_id(&other.id).map(|(_, known)| known).find(|known| known.is_repeated_by(other.sent_ts(), other.price))
+        self.with_id(&other.id)
+            .map(|(_, known)| known)
+            .find(|known| known.is_repeated_by(other.sent_ts(), other.last_trade()))
     }
 
     /// The number of the newest record of the trade that a quote repeats or changes.
@@ -312,8 +368,7 @@ impl Ledger {
         const LOGICAL_TS_MAX: i64 = 86_400_000 * 1_000_000;
         let until = quote.ts().map_or(i64::MAX, |ts| ts.saturating_add(ID_REUSE_US));
         let sent = quote.last().filter(|_| terms.action == TradeAction::New);
-        let known =
-            self.with_id(id).filter(|(_, it)| sent.is_none_or(|sent| it.is_repeated_by(quote.ts(), sent.price)));
+        let known = self.with_id(id).filter(|(_, it)| sent.is_none_or(|sent| it.is_repeated_by(quote.ts(), *sent)));
         // The corrections of a trade can be numbered by a logical clock.
         let known = known.filter(|(_, it)| it.ts < until || quote.ts() < Some(LOGICAL_TS_MAX));
         known.max_by_key(|(_, it)| (it.ts < until, it.ts)).map(|(seq, _)| seq)
@@ -324,14 +379,24 @@ impl Ledger {
     }
 
     /// The number before the first remembered record.
-    fn before(&self) -> u64 {
+    pub(crate) fn before(&self) -> u64 {
         self.last.seq - self.records.len() as u64
     }
 
-    /// The trades that set prices in a range of event time, as they count now and in the order of time.
+    /// The trades in a range of event time, as they count now and in the order of time.
+    pub(crate) fn trades_in(&self, time: Range<i64>) -> impl Iterator<Item = (TapTrade, Option<Auction>)> {
+        let numbers = self.by_time().range((time.start, 0)..(time.end.max(time.start), 0));
+        numbers.filter_map(|(_, seq)| self.get(*seq)).filter_map(|it| Some((it.for_taps()?, it.auction)))
+    }
+
+    /// Whether it remembers a trade in a range of event time, even a cancelled one.
+    pub(crate) fn has_trade_in(&self, time: Range<i64>) -> bool {
+        self.by_time().range((time.start, 0)..(time.end.max(time.start), 0)).next().is_some()
+    }
+
+    /// The trades in such a range that set prices.
     pub(crate) fn priced_in(&self, time: Range<i64>) -> Vec<(TapTrade, Option<Auction>)> {
-        let numbers = self.priced().range((time.start, 0)..(time.end.max(time.start), 0));
-        numbers.filter_map(|(_, seq)| self.get(*seq)).filter_map(|it| Some((it.for_taps()?, it.auction))).collect()
+        self.trades_in(time).filter(|(trade, _)| trade.effect == TradeEffect::All).collect()
     }
 
     /// The trades that have arrived since the last one with this event time or an earlier one, as they count now.
@@ -358,8 +423,51 @@ impl Ledger {
         Some(self.get(self.last.seq)?.accepted_us)
     }
 
+    pub(crate) fn epoch(&self) -> Epoch {
+        self.last.epoch
+    }
+
+    /// Whether trades may be missing just before this epoch.
+    pub(crate) fn is_patched(&self) -> bool {
+        self.lineage.patched == self.last.epoch.clock
+    }
+
     pub(crate) fn seq(&self) -> u64 {
         self.last.seq
+    }
+
+    #[inline]
+    pub(crate) fn position(&self) -> Position {
+        Position { seq: self.last.seq, accepted_us: self.accepted_us }
+    }
+
+    /// The last record, with the epoch that accepted it.
+    pub(crate) fn newest(&self) -> Stamp {
+        if self.last.seq > self.epoch_start { self.last } else { self.lineage.inherited }
+    }
+
+    /// The latest time of a trade that is forgotten.
+    pub(crate) fn forgotten_until(&self) -> Option<i64> {
+        self.forgotten.until
+    }
+
+    pub(crate) fn committed(&self) -> u64 {
+        self.committed
+    }
+
+    /// Notes that the records up to a number can survive a crash.
+    pub(crate) fn commit(&mut self, seq: u64) {
+        self.committed = self.committed.max(seq.min(self.last.seq));
+    }
+
+    /// Notes the same for all records of earlier owners.
+    pub(crate) fn commit_inherited(&mut self) {
+        self.commit(self.epoch_start);
+    }
+
+    /// Whether a position is in this history, and can survive a crash.
+    pub(crate) fn has_committed(&self, position: Position) -> bool {
+        position.seq <= self.committed && (position.seq < self.before() || self.contains(position))
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -367,12 +475,12 @@ impl Ledger {
     }
 
     pub(crate) fn bytes(&self) -> usize {
-        let in_trees = self.priced.get().map_or(0, Priced::len) + self.changes.len();
+        let in_trees = self.by_time.get().map_or(0, ByTime::len) + self.changes.len();
         self.records.len() * INDEX_BYTES + self.records.bytes() + in_trees * TREE_ENTRY_BYTES
     }
 
-    /// Forgets the trades beyond the limits for one symbol.
-    pub(crate) fn trim(&mut self, config: &TradesConfig, now_us: i64) {
+    /// Forgets the trades beyond the limits for one symbol. `has_heads` says whether its bars are ever replayed.
+    pub(crate) fn trim(&mut self, config: &TradesConfig, has_heads: bool, now_us: i64) {
         // Each trade has room for a correction and a cancellation, which must not push out the trades that are changed next.
         let with_changes = |trades: usize| trades.saturating_add(self.changes.len().min(trades.saturating_mul(2)));
         let kept_min = with_changes(config.remembered_min);
@@ -382,7 +490,10 @@ impl Ledger {
         let oldest_us = config.old_before(now_us);
         let too_many = self.records.len().saturating_sub(with_changes(config.remembered_max).max(kept_min));
         let optional = (too_many..self.records.len() - kept_min).map_while(|at| self.records.get(at));
-        self.forget(too_many + optional.take_while(|record| record.accepted_us < oldest_us).count());
+        let outdated = too_many + optional.take_while(|record| record.accepted_us < oldest_us).count();
+
+        let needed = position(self.last.seq.saturating_sub(self.needed_after(has_heads))).min(NEEDED_MAX);
+        self.forget(outdated.min(self.records.len().saturating_sub(needed)));
     }
 
     /// Forgets this many of the oldest records.
@@ -390,8 +501,8 @@ impl Ledger {
         for seq in (self.before() + 1..).take(count) {
             let Some(record) = self.records.pop_oldest() else { break };
             self.forgotten.add(&record);
-            if let Some(priced) = self.priced.get_mut().filter(|priced| priced.get(&record.order()) == Some(&seq)) {
-                priced.remove(&record.order());
+            if let Some(by_time) = self.by_time.get_mut().filter(|it| it.get(&record.order()) == Some(&seq)) {
+                by_time.remove(&record.order());
             }
             if record.action != TradeAction::New {
                 self.changes.remove(&(record.original, seq));
@@ -449,8 +560,7 @@ impl Ledger {
             last: Stamp { seq: until, ..self.last },
             epoch_start: self.epoch_start,
             records: self.records.to_vec(skipped(after)..skipped(until)),
-            horizon: Horizon::default(),
-            is_final: false,
+            ..TradeRun::default()
         }
     }
 
@@ -472,154 +582,11 @@ impl Ledger {
             }
             Some(after) => self.run(after, newest.min(after.saturating_add(resume_limit))),
         };
-        TradePage { run, after }
-    }
 
-    /// All records, for the next owner.
-    pub(crate) fn all(&self) -> TradeRun {
-        let horizon = if mutated(TradeMutation::HorizonNotSent) { Horizon::default() } else { self.forgotten };
-        TradeRun { horizon, ..self.run(0, self.last.seq) }
-    }
-
-    /// The records with the newest time, for a store.
-    pub(crate) fn tail(&self) -> TradeRun {
-        self.end_after(self.last.seq)
-    }
-
-    pub(crate) fn has_unreplicated(&self) -> bool {
-        self.replicated != self.last.seq
-    }
-
-    /// Whether these nodes, and no others, were sent every record.
-    pub(crate) fn is_replicated_to<'n>(&self, mut nodes: impl Iterator<Item = &'n NodeId>) -> bool {
-        !self.has_unreplicated()
-            && nodes.try_fold(0, |count, node| self.copied_to.contains(node).then_some(count + 1))
-                == Some(self.copied_to.len())
-    }
-
-    /// The records since the last call, for the replica nodes.
-    pub(crate) fn take_unreplicated(&mut self) -> TradeRun {
-        let after = std::mem::replace(&mut self.replicated, self.last.seq);
-        self.end_after(after)
-    }
-
-    /// Extends the run for a new replica node by the earlier records, and takes their number from `budget`. Returns `false` if that is used up.
-    pub(crate) fn complete_copy(&mut self, node: &NodeId, run: &mut TradeRun, budget: &mut usize) -> bool {
-        if self.copied_to.contains(node) || mutated(TradeMutation::EarlierTradesNotReplicated) {
-            return true;
-        }
-        let after = self.last.seq.saturating_sub(COPIED_MAX).max(self.before());
-        if run.before() > after {
-            if *budget == 0 {
-                return false;
-            }
-            *run = if after == self.before() { self.all() } else { self.end_after(after) };
-            *budget = budget.saturating_sub(run.records.len());
-        }
-        self.copied_to.push(node.clone());
-        true
-    }
-
-    /// The records after a number, and at least the tail.
-    fn end_after(&self, after: u64) -> TradeRun {
-        let tail = self.records.recent().iter().rev().take(position(TAIL_MAX));
-        let newest_ts = self.records.recent().back().map(|record| record.ts);
-        let same_time = tail.clone().take_while(|record| Some(record.ts) == newest_ts).count();
-        let run = self.run(after.min(self.last.seq - same_time as u64), self.last.seq);
-        let mut horizon = self.forgotten;
-        horizon.merge(self.before_tail);
-        tail.skip(run.records.len()).for_each(|record| horizon.add(record));
-        TradeRun { horizon, ..run }
-    }
-
-    /// Continues where the former owner has stopped.
-    pub(crate) fn resume(&mut self, all: TradeRun, tenure: Tenure) {
-        self.replace(all);
-        self.tenure = Some(tenure);
-        self.replicated = self.last.seq.saturating_sub(RESENT_MAX);
-    }
-
-    /// Takes records from another node or from a store. `tenure` is set if this node owns the symbol. Returns `true` if they come too late, because
-    /// this owner may have accepted some of them again.
-    pub(crate) fn merge(&mut self, run: TradeRun, tenure: Option<Tenure>) -> bool {
-        if run.is_final && self.complete_from(&run, tenure) {
-            return false;
-        }
-        let is_in_use = tenure.is_some() && self.tenure == tenure;
-        let is_same_epoch = run.last.epoch == self.last.epoch;
-        if !is_in_use && is_same_epoch && run.last >= self.last && run.before() < self.before() {
-            self.replace(run);
-            return false;
-        }
-        if is_in_use || run.last <= self.last {
-            let before = self.forgotten;
-            if !is_same_epoch {
-                self.guard_against(&run);
-            }
-            return is_in_use && !is_same_epoch && self.may_have_repeated(&run, before);
-        }
-        if is_same_epoch && run.before() <= self.last.seq {
-            let known = position(self.last.seq - run.before());
-            for record in run.records.into_iter().skip(known) {
-                self.push(record);
-            }
-        } else {
-            // Another owner of the same start sends only its newest trades.
-            let restored = self.restored_run();
-            self.replace(run);
-            if let Some(restored) = restored {
-                self.complete_from(&restored, None);
-            }
-        }
-        false
-    }
-
-    /// Whether a trade of this epoch would have been refused if a run had been known. `before` is the horizon without that run.
-    fn may_have_repeated(&self, run: &TradeRun, before: Horizon) -> bool {
-        let is_own = |record: &TradeRecord| record.original > self.epoch_start;
-        let is_own_too = |other: &TradeRecord| {
-            self.find(other).is_some_and(|record| is_own(&record) && record.accepted_us != other.accepted_us)
-        };
-        let is_newly_covered =
-            |record: &TradeRecord| is_own(record) && self.forgotten.covers(record.ts) && !before.covers(record.ts);
-        run.records.iter().any(is_own_too)
-            || (self.forgotten != before && self.records.iter().any(|record| is_newly_covered(&record)))
-    }
-
-    fn replace(&mut self, run: TradeRun) {
-        let last = Stamp { seq: run.before(), ..run.last };
-        let restored_seq = run.is_final.then_some(run.last.seq);
-        let TradeRun { epoch_start, records, horizon: forgotten, .. } = run;
-        let next = Self { last, restored_seq, epoch_start, forgotten, newest_ts: forgotten.until, ..Self::default() };
-        let replaced = std::mem::replace(self, next);
-
-        self.index = HashTable::with_capacity(records.iter().filter(|record| !record.id.is_empty()).count());
-        self.records.reserve(records.len());
-        for record in records {
-            self.push(record);
-        }
-        if replaced.last.epoch != last.epoch {
-            self.guard_against(&replaced.all());
-        }
-    }
-
-    /// Refuses the repetitions of trades that another owner has accepted, for example during a split of the cluster. Its bars have them.
-    fn guard_against(&mut self, run: &TradeRun) {
-        // A ledger that has the start of the run knows the earlier trades, and need not refuse their whole time.
-        let has_start = run.last.epoch == self.inherited.epoch && run.before() <= self.inherited.seq;
-        let mut horizon = if has_start { Horizon::default() } else { run.horizon };
-        run.records.iter().filter(|record| self.find(record).is_none()).for_each(|record| horizon.add(record));
-        self.forgotten.merge(horizon);
-        self.newest_ts = self.newest_ts.max(horizon.until);
-    }
-}
-
-/// Lets a record replace the earlier ones of its trade.
-fn note_price(priced: &mut Priced, record: &TradeRecord, seq: u64) {
-    if record.sets_last() {
-        priced.insert(record.order(), seq);
-    } else {
-        priced.remove(&record.order());
+        // A range of time is read in such pages, and must know whether trades in it are forgotten.
+        let unknown = Horizon { until: self.forgotten.until.max(self.lost().map(|lost| lost.until)), ..self.forgotten };
+        let horizon = if query.order == ReadOrder::Oldest { unknown } else { Horizon::default() };
+        TradePage { run: TradeRun { horizon, ..run }, after }
     }
 }
 

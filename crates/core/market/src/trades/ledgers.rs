@@ -1,16 +1,19 @@
 //! The ledgers of a shard, and the limit of their memory.
 
-use std::collections::VecDeque;
+mod commits;
+
+use std::collections::{BTreeMap, VecDeque};
 
 use hashbrown::HashMap;
 use slab::Slab;
-use tickwire_pubsub::{NodeId, Topic};
+use tickwire_bars::{BarNote, BarPrice, BarPrices, HistoryShare};
+use tickwire_pubsub::Topic;
 
-use super::{Ledger, Tenure, TradeRun, TradesConfig, internal_topic};
-use crate::{Symbol, history_share::HistoryShare, metrics, ownership::SymbolReplica};
-
-/// The most records of a symbol that one save adds to the trade log, which bounds the size of a row.
-const LOGGED_MAX: usize = 10_000;
+use super::{
+    Keeper, Ledger, LedgerCopy, TradesConfig, internal_topic,
+    keepers::{DueLedgers, Keepers},
+};
+use crate::{Symbol, summary::wire::EncodedSummary};
 
 /// Each ledger costs several cache misses, so a large shard takes several sweeps for those that have grown, and a
 /// minute for all of them.
@@ -31,13 +34,29 @@ pub(crate) struct SymbolTrades {
     pub(crate) has_tapped_update: bool,
     /// Its place among the symbols with trades in the current batch.
     pub(crate) in_batch: Option<usize>,
-    /// The time of the owner that sends its trades to this node.
-    pub(crate) replica_of: Option<Tenure>,
-    /// Whether it is in [`Ledgers::unlogged`].
-    is_unlogged: bool,
+    /// Only an owner has any.
+    pub(crate) keepers: Keepers,
+    pub(crate) standing: Standing,
+    /// The summary that counts the records of a copy, and the number of the last one that it has.
+    pub(crate) summary: Option<(EncodedSummary, u64)>,
+    /// What its bars must learn when they have all records.
+    pub(crate) notes: Vec<BarNote>,
+    /// Whether its bars are saved or copied, so that they can be continued from a head.
+    has_heads: bool,
     growth: Growth,
     /// Its part of [`Ledgers::bytes`].
     counted_bytes: usize,
+}
+
+/// Where a ledger was last brought up to date, before this node has owned its symbol.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Standing {
+    /// From a store, or from anywhere else but the owner.
+    Saved,
+    /// The owner commits to this node.
+    Current,
+    /// The owner has done so, and then chosen another keeper.
+    Superseded,
 }
 
 /// Unless it is silent, a ledger is in [`Ledgers::growing`].
@@ -59,14 +78,11 @@ pub(crate) struct Ledgers {
     pub(crate) bytes_max: usize,
     /// The part of it that the trades for readers take.
     pub(crate) reserved_bytes: usize,
-    /// The symbols whose bars need a gap.
-    pub(crate) gaps: Vec<Symbol>,
-    /// The last values and all trades of epochs that another owner has replaced, until they are compared with its trades.
-    pub(crate) given_up: Vec<(SymbolReplica, TradeRun)>,
-    /// The rounds of replication until earlier trades are copied again.
-    pub(crate) copy_pause: u32,
-    /// The keys of the ledgers that have grown since the last save. `None` without a trade log.
-    unlogged: Option<Vec<usize>>,
+    /// Histories that another one has replaced here, until the owners of their symbols have merged them.
+    pub(crate) forks: Vec<LedgerCopy>,
+    /// The symbols whose bars have heads. `None`: no symbol.
+    with_heads: Option<BarPrices>,
+    due: BTreeMap<Keeper, DueLedgers>,
     /// The keys of the ledgers that sweeps visit until they are silent.
     growing: VecDeque<usize>,
     index: HashMap<Symbol, usize>,
@@ -103,15 +119,14 @@ impl Ledgers {
         self.key_of(symbol).map(|key| &self.all[key].ledger)
     }
 
-    pub(crate) fn get_mut(&mut self, symbol: &Symbol) -> Option<&mut Ledger> {
-        self.key_of(symbol).map(|key| &mut self.all[key].ledger)
+    pub(crate) fn of(&mut self, symbol: &Symbol) -> Option<&mut SymbolTrades> {
+        self.key_of(symbol).map(|key| &mut self.all[key])
     }
 
-    /// A replica node may have missed trades of a symbol, so it gets all again.
-    pub(crate) fn copy_again(&mut self, symbol: &Symbol, node: &NodeId) {
-        if let Some(ledger) = self.get_mut(symbol) {
-            ledger.copied_to.retain(|other| other != node);
-        }
+    /// Keeps the records that the bars of these symbols need after their heads.
+    pub(crate) fn expect_heads(&mut self, prices: &BarPrices) {
+        self.with_heads = Some(prices.clone());
+        self.iter_mut().for_each(|trades| trades.has_heads = prices.includes(&trades.symbol, BarPrice::Trade));
     }
 
     pub(crate) fn key_of(&self, symbol: &Symbol) -> Option<usize> {
@@ -130,8 +145,11 @@ impl Ledgers {
             resumes: false,
             has_tapped_update: false,
             in_batch: None,
-            replica_of: None,
-            is_unlogged: false,
+            keepers: Keepers::new(),
+            standing: Standing::Saved,
+            summary: None,
+            notes: Vec::new(),
+            has_heads: self.with_heads.as_ref().is_some_and(|prices| prices.includes(symbol, BarPrice::Trade)),
             growth: Growth::Silent,
             counted_bytes: 0,
         });
@@ -151,52 +169,51 @@ impl Ledgers {
         self.keys_of_slots[slot]
     }
 
+    pub(crate) fn get_at(&self, key: usize) -> &SymbolTrades {
+        &self.all[key]
+    }
+
+    /// The keys of all ledgers.
+    pub(crate) fn keys(&self) -> Vec<usize> {
+        self.all.iter().map(|(key, _)| key).collect()
+    }
+
     pub(crate) fn at(&mut self, key: usize) -> &mut SymbolTrades {
         &mut self.all[key]
     }
 
     /// Applies the limits after a ledger has grown.
     pub(crate) fn trim(&mut self, key: usize, now_us: i64) {
-        if let Some(unlogged) = &mut self.unlogged
-            && !std::mem::replace(&mut self.all[key].is_unlogged, true)
-        {
-            unlogged.push(key);
-        }
         if std::mem::replace(&mut self.all[key].growth, Growth::SinceLastVisit) == Growth::Silent {
             self.growing.push_back(key);
         }
-        self.all[key].ledger.trim(&self.config, now_us);
+        let trades = &mut self.all[key];
+        trades.ledger.trim(&self.config, trades.has_heads, now_us);
         self.count(key);
         self.evict();
     }
 
-    /// The records since the last call, whose number it takes from `budget`. Beyond that, runs are empty, which marks a gap in the log.
-    pub(crate) fn take_unlogged(&mut self, budget: &mut usize) -> Vec<(Symbol, TradeRun)> {
-        let keys = self.unlogged.replace(Vec::new()).unwrap_or_else(|| self.all.iter().map(|(key, _)| key).collect());
-        let take = |key: usize| {
-            let trades = self.all.get_mut(key)?;
-            trades.is_unlogged = false;
-            let (run, left_out) = trades.ledger.take_unlogged(LOGGED_MAX.min(*budget))?;
-            metrics::trades_unlogged(left_out);
-            *budget -= run.records.len();
-            Some((trades.symbol.clone(), run))
-        };
-        keys.into_iter().filter_map(take).collect()
-    }
-
-    /// Forgets trades until all ledgers together are within their limit.
+    /// Forgets trades until all ledgers together are within their limit. Those that a crash would need go last.
     #[inline]
     fn evict(&mut self) {
+        let mut fruitless_steps = 0;
         while self.bytes + self.reserved_bytes.min(self.bytes_max / 2) > self.bytes_max {
+            let spares_needed = fruitless_steps < self.all.capacity();
+            fruitless_steps += 1;
             self.eviction_cursor = (self.eviction_cursor + 1) % self.all.capacity();
             let average = self.bytes / self.all.len();
             let Some(trades) = self.all.get_mut(self.eviction_cursor) else { continue };
+
             // A symbol with few trades keeps them. A sixteenth at once makes this search rare.
-            if trades.counted_bytes >= average {
-                let count = trades.ledger.len().div_ceil(16);
+            let mut count = if trades.counted_bytes >= average { trades.ledger.len().div_ceil(16) } else { 0 };
+            if spares_needed {
+                count = count.min(usize::try_from(trades.needed_after() - trades.ledger.before()).unwrap_or(count));
+            }
+            if count > 0 {
                 trades.ledger.forget(count);
                 self.evicted += count as u64;
                 self.count(self.eviction_cursor);
+                fruitless_steps = 0;
             }
         }
     }
@@ -208,6 +225,12 @@ impl Ledgers {
     }
 
     pub(crate) fn remove(&mut self, symbol: &Symbol) {
+        self.forks.retain(|fork| fork.symbol != *symbol);
+        self.remove_ledger(symbol);
+    }
+
+    /// The same, but its forks stay.
+    pub(crate) fn remove_ledger(&mut self, symbol: &Symbol) {
         if let Some(key) = self.index.remove(symbol) {
             self.bytes -= self.all.remove(key).counted_bytes;
         }
@@ -236,12 +259,12 @@ impl Ledgers {
             let Some(trades) = self.all.get_mut(key) else { continue };
             if is_needed(&trades.symbol) {
                 let packs_all = is_short || trades.growth == Growth::Silent;
-                trades.ledger.trim(&self.config, now_us);
+                trades.ledger.trim(&self.config, trades.has_heads, now_us);
                 trades.ledger.pack(if packs_all { now_us } else { self.config.old_before(now_us) });
                 self.count(key);
             } else {
-                let symbol = trades.symbol.clone();
-                self.remove(&symbol);
+                self.index.remove(&trades.symbol);
+                self.bytes -= self.all.remove(key).counted_bytes;
             }
         }
         self.evict();

@@ -67,7 +67,8 @@ impl TradeRange {
         let has_oldest = page.run.before() > after;
         // A correction has the time of an earlier trade.
         let first = page.run.records.iter().find(|record| record.action == TradeAction::New);
-        self.is_forgotten = has_oldest && first.is_none_or(|first| self.query.time.start <= first.order().0);
+        self.is_forgotten = Some(self.query.time.start) <= page.run.horizon.until
+            || (has_oldest && first.is_none_or(|first| self.query.time.start <= first.order().0));
         let numbered = (0..=page.run.last.seq).rev().zip(page.run.records.into_iter().rev());
         self.found.extend(
             numbered.filter(|(seq, record)| *seq <= self.unread && self.query.time.contains(&record.order().0)),

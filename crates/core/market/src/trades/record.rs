@@ -1,11 +1,11 @@
-//! An accepted trade, its JSON, and runs of such trades.
+//! An accepted trade and its JSON.
 
 use smol_str::SmolStr;
-use tickwire_pubsub::{Epoch, Stamp};
+use tickwire_bars::Interval;
 use tickwire_quotes::{Auction, write_integer};
+use tickwire_timing::event_us;
 
-use super::Horizon;
-use crate::{Decimal, TapTrade, TradeAction, TradeEffect, TradeSide, bars::Interval, clock::event_us};
+use crate::{Decimal, LastTrade, TapTrade, TradeAction, TradeEffect, TradeSide};
 
 /// Many venues begin their ids again with each trading day. Trades that are this far apart are different, whatever their ids are.
 pub(super) const ID_REUSE_US: i64 = 4 * Interval::Hour.micros();
@@ -25,10 +25,14 @@ pub(crate) struct TradeRecord {
     pub(super) original: u64,
     /// The time that the publisher has sent with a correction, or 0.
     pub(super) changed_ts: i64,
+    /// When a correction, a cancellation or a record of another history was accepted, or 0.
+    pub(super) changed_us: i64,
     pub(super) action: TradeAction,
     pub(super) side: Option<TradeSide>,
     pub(super) effect: TradeEffect,
     pub(super) auction: Option<Auction>,
+    /// Whether trades before this one are missing.
+    pub(super) follows_gap: bool,
 }
 
 impl TradeRecord {
@@ -37,11 +41,39 @@ impl TradeRecord {
         (event_us(self.ts, self.accepted_us), self.original)
     }
 
+    /// When this record was accepted.
+    pub(crate) fn booked_us(&self) -> i64 {
+        if self.changed_us == 0 { self.accepted_us } else { self.changed_us }
+    }
+
+    /// The same, but a trade of another history has the time that it has there, so that their bars are not added up.
+    pub(crate) fn counted_us(&self) -> i64 {
+        if self.action == TradeAction::New { self.accepted_us } else { self.booked_us() }
+    }
+
+    /// The time at which the trade counts, and its auction.
+    pub(crate) fn time(&self) -> (i64, Option<Auction>) {
+        (self.order().0, self.auction)
+    }
+
     /// Whether a trade with the same id is this one. Without the times of both, only the id counts.
-    pub(super) fn is_repeated_by(&self, ts: Option<i64>, price: Decimal) -> bool {
-        let Some(ts) = ts.filter(|_| self.sent_ts().is_some()) else { return true };
+    ///
+    /// Two feeds can give one trade slightly different times. Another time together with other values is another trade,
+    /// as from a publisher that has begun to count again.
+    pub(super) fn is_repeated_by(&self, ts: Option<i64>, LastTrade { price, size }: LastTrade) -> bool {
+        let Some(ts) = ts.filter(|ts| self.sent_ts().is_some_and(|own| own != *ts)) else { return true };
+        if ts.abs_diff(self.ts) >= ID_REUSE_US.unsigned_abs() {
+            return false;
+        }
+
+        let has_same_size = size.zip(self.size).is_none_or(|(one, other)| one == other);
         let day = |ts: i64| ts.div_euclid(Interval::Day.micros());
-        ts.abs_diff(self.ts) < ID_REUSE_US.unsigned_abs() && (day(ts) == day(self.ts) || price == self.price)
+        let may_have_had_them = self.action == TradeAction::Correct && day(ts) == day(self.ts);
+        (price == self.price && has_same_size) || may_have_had_them
+    }
+
+    pub(super) fn last_trade(&self) -> LastTrade {
+        LastTrade { price: self.price, size: self.size }
     }
 
     /// The publisher's time, if the trade had one.
@@ -94,61 +126,5 @@ impl TradeRecord {
         out.extend_from_slice(b"\",\"ts\":");
         write_integer(out, self.ts.unsigned_abs());
         out.push(b'}');
-    }
-}
-
-/// Records of a symbol whose numbers follow each other.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(crate) struct TradeRun {
-    /// The position of the last record. Without records, the position at which the run ends.
-    pub(crate) last: Stamp,
-    /// The number of the last record before this epoch. Numbers continue in a new epoch.
-    pub(super) epoch_start: u64,
-    pub(crate) records: Vec<TradeRecord>,
-    /// Covers all earlier trades. Readers do not get it.
-    pub(super) horizon: Horizon,
-    /// Whether the owner has saved the run when it stopped.
-    pub(crate) is_final: bool,
-}
-
-impl TradeRun {
-    /// Stands for trades of which only the latest time is known.
-    pub(crate) fn forgotten_until(epoch: Epoch, ts: i64) -> Self {
-        Self { last: Stamp { epoch, seq: 0 }, horizon: Horizon { until: Some(ts), ahead: None }, ..Self::default() }
-    }
-
-    /// Puts the records of an earlier run first, if this run continues it.
-    pub(crate) fn prepend(&mut self, mut earlier: Self) {
-        let overlap = earlier.last.seq.checked_sub(self.before()).and_then(|overlap| usize::try_from(overlap).ok());
-        let added = overlap.and_then(|overlap| earlier.records.len().checked_sub(overlap));
-        let Some(added) = added.filter(|_| earlier.last.epoch == self.last.epoch) else { return };
-        earlier.records.truncate(added);
-        earlier.records.append(&mut self.records);
-        self.records = earlier.records;
-        self.horizon = earlier.horizon;
-    }
-
-    /// Continues with a later run, which replaces the records from its start on. Returns that run if it does not continue this one.
-    pub(crate) fn append(&mut self, later: Self) -> Option<Self> {
-        let is_next = self.last == Stamp { seq: later.before(), ..later.last };
-        let overlaps = self.get(later.before() + 1).is_some_and(|record| later.records.first() == Some(record));
-        if !is_next && !overlaps {
-            return Some(later);
-        }
-        self.records.truncate(usize::try_from(later.before() - self.before()).unwrap_or(usize::MAX));
-        self.records.extend(later.records);
-        self.last = later.last;
-        self.epoch_start = later.epoch_start;
-        None
-    }
-
-    /// The record with a number.
-    pub(super) fn get(&self, seq: u64) -> Option<&TradeRecord> {
-        self.records.get(usize::try_from(seq.checked_sub(self.before() + 1)?).ok()?)
-    }
-
-    /// The number before the first record.
-    pub(super) fn before(&self) -> u64 {
-        self.last.seq - self.records.len() as u64
     }
 }

@@ -2,16 +2,14 @@
 
 use std::{borrow::Cow, collections::VecDeque, ops::Range};
 
+use tickwire_bars::packed_rows::{PackedRows, join_wide, split_wide};
 use tickwire_quotes::Auction;
 
 use super::TradeRecord;
-use crate::{
-    Decimal, TradeAction, TradeEffect, TradeSide,
-    packed_rows::{PackedRows, join_wide, split_wide},
-};
+use crate::{Decimal, TradeAction, TradeEffect, TradeSide};
 
 const ID_WORDS: usize = 8;
-const COLUMNS: usize = 9 + ID_WORDS;
+const COLUMNS: usize = 11 + ID_WORDS;
 
 const ACTIONS: [TradeAction; 3] = [TradeAction::New, TradeAction::Correct, TradeAction::Cancel];
 const SIDES: [Option<TradeSide>; 3] = [None, Some(TradeSide::Buy), Some(TradeSide::Sell)];
@@ -79,7 +77,7 @@ impl Records {
 
     #[inline]
     pub(super) fn pop_oldest(&mut self) -> Option<TradeRecord> {
-        if self.packed.len() == 0 {
+        if self.packed.is_empty() {
             return self.pop_recent();
         }
         let oldest = self.packed_at(0);
@@ -125,7 +123,8 @@ impl Records {
     }
 
     fn unpack(row: [i64; COLUMNS]) -> Option<TradeRecord> {
-        let [ts, delay, price, size, original, flags, id @ .., changed_ts, price_upper, size_upper] = row;
+        let [ts, delay, price, size, original, flags, id @ .., changed_ts, changed_us, gap, price_upper, size_upper] =
+            row;
         let [side, price_scale, size_scale, id_length, effect, action, has_size, auction] = flags.to_le_bytes();
         let mut id = id.map(i64::to_le_bytes);
         let id = &mut id.as_flattened_mut()[..id_length.into()];
@@ -138,6 +137,8 @@ impl Records {
             accepted_us: ts.wrapping_add(delay),
             original: original.cast_unsigned(),
             changed_ts,
+            changed_us,
+            follows_gap: gap != 0,
             action: ACTIONS[usize::from(action)],
             side: SIDES[usize::from(side)],
             effect: EFFECTS[usize::from(effect)],
@@ -168,7 +169,7 @@ fn pack(record: &TradeRecord) -> Option<[i64; COLUMNS]> {
 
     let usual =
         [record.ts, record.accepted_us.wrapping_sub(record.ts), price, size, record.original.cast_signed(), flags];
-    let rare = [record.changed_ts, price_upper, size_upper];
+    let rare = [record.changed_ts, record.changed_us, record.follows_gap.into(), price_upper, size_upper];
     let mut row = [0; COLUMNS];
     row[..usual.len()].copy_from_slice(&usual);
     row[usual.len()..][..ID_WORDS].copy_from_slice(&words.map(i64::from_le_bytes));
@@ -194,6 +195,8 @@ fn packed_records_are_equal_and_small() {
         accepted_us: i64::from(number) * 900_100,
         original: number.into(),
         changed_ts: 0,
+        changed_us: 0,
+        follows_gap: number == 7,
         action: TradeAction::New,
         side: SIDES[usize::from(number % 3)],
         effect: TradeEffect::All,
@@ -202,7 +205,10 @@ fn packed_records_are_equal_and_small() {
     let mut all: Vec<_> = (0..1_000).map(record).collect();
     all[1] = TradeRecord { id: "".into(), size: None, action: ACTIONS[2], effect: EFFECTS[1], ..record(1) };
     let price = "999999999999999999.999999999999999990".parse().unwrap();
-    all[2] = TradeRecord { id: "ä".repeat(32).into(), price, size: Some(price), changed_ts: -7, ..record(2) };
+    all[2] =
+        TradeRecord {
+            id: "ä".repeat(32).into(), price, size: Some(price), changed_ts: -7, changed_us: 9, ..record(2)
+        };
     let mut records = Records::default();
     all.iter().for_each(|record| records.push(record.clone()));
     records.pack(i64::MAX, 3);

@@ -8,8 +8,8 @@ use tickwire_pubsub::{LoneNode, NodeId, PubSub, ReaderQueue, Topic};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    Clock, Market, MarketConfig, MarketSeams, Quote, QuoteFields, Since, TapTrades, TapUpdate, TradeAction,
-    TradeEffect, TradeJoin, TradeTerms, TradesConfig, UnloggedTrades, UpdateTap,
+    Clock, LoggedTrades, Market, MarketConfig, MarketSeams, Quote, QuoteFields, Since, TapTrades, TapUpdate,
+    TradeAction, TradeEffect, TradeJoin, TradeTerms, TradesConfig, UnloggedTrades, UpdateTap,
     fixtures::{quote_with, symbol},
 };
 
@@ -20,7 +20,6 @@ struct Totals {
     /// The prices of the remembered trades after the last batch.
     remembered: Mutex<Vec<String>>,
     updates: Mutex<usize>,
-    gaps: Mutex<usize>,
 }
 
 impl UpdateTap for Totals {
@@ -33,10 +32,6 @@ impl UpdateTap for Totals {
         *self.volume.lock() += trades.changes.iter().map(|it| size(it.added) - size(it.removed)).sum::<f64>();
         *self.remembered.lock() =
             (trades.remembered)(i64::MIN..i64::MAX).iter().map(|trade| trade.price.to_string()).collect();
-    }
-
-    fn revise_trades(&self, _: &crate::Symbol, _: i64, _: &[crate::TradeChange]) {
-        *self.gaps.lock() += 1;
     }
 
     fn skips_updates_by_trades(&self) -> bool {
@@ -64,6 +59,7 @@ impl Bench {
             peers: node,
             pubsub: pubsub.clone(),
             clock: clock.clone(),
+            bars: None,
             taps,
             recorder: None,
         };
@@ -88,6 +84,25 @@ impl Bench {
 
     fn saved(&self) -> Vec<bytes::Bytes> {
         self.market.all_values().encode().into_iter().filter_map(|saved| saved.value).collect()
+    }
+
+    /// The value with all remembered trades.
+    fn remembered(&self) -> Option<bytes::Bytes> {
+        self.market.take_final().encode().pop()?.value
+    }
+
+    /// Sends a batch to a market with a trade log. Returns the rows that commit it.
+    async fn send_logged(&self, records: impl IntoIterator<Item = Quote>) -> Vec<bytes::Bytes> {
+        let commit = async {
+            self.market.trades_unlogged().await;
+            let unlogged = UnloggedTrades::take(&self.market);
+            let rows = unlogged.encode();
+            unlogged.confirm();
+            rows
+        };
+        let (answer, rows) = tokio::join!(self.send(records), commit);
+        assert_eq!(answer, (0, vec![]));
+        rows
     }
 
     fn volume(&self) -> f64 {
@@ -251,26 +266,59 @@ async fn trades_of_a_stopped_node_complete_those_of_an_older_value() {
 }
 
 #[tokio::test]
-async fn trade_log_restores_the_trades_after_its_last_gap() {
-    // Each save logs three trades. The last row is missing if the node has crashed right after saving the value.
-    let cases: [(&[usize], _); 4] = [(&[0, 1, 2], 1..=9), (&[1, 2], 4..=9), (&[0, 2], 7..=9), (&[0, 1], 1..=6)];
-    for (kept, restored) in cases {
+async fn trade_log_completes_a_value_that_was_saved_earlier() {
+    for saved_rows in 0..=3 {
         let before = Bench::new(100, 100);
+        before.market.log_trades();
         let mut rows = Vec::new();
+        let mut saved = Vec::new();
         for first in [1, 4, 7] {
-            before.send((first..first + 3).map(trade)).await;
-            rows.extend(UnloggedTrades::take(&before.market).encode());
+            rows.extend(before.send_logged((first..first + 3).map(trade)).await);
+            if rows.len() == saved_rows {
+                saved = before.saved();
+            }
         }
-        assert!(UnloggedTrades::take(&before.market).encode().is_empty());
+
         let after = Bench::new(100, 100);
-        after.market.restore(before.saved(), false);
-        assert_eq!(after.market.restore_trade_log(kept.iter().map(|row| rows[*row].clone())), 0);
-        after.send((1..=9).map(trade)).await;
-        assert_eq!(after.volume(), 0.0, "no trade counts twice");
-        for id in 1..=9 {
-            assert_eq!(after.send([cancel(id)]).await.1.is_empty(), restored.contains(&id), "{id} with {kept:?}");
-        }
+        let logged = LoggedTrades::decode(rows);
+        after.market.restore_traded(saved, false, &logged, |_| None);
+        after.market.restore_unsaved(&logged, false);
+        assert_eq!(after.ticker().await["last"], "9", "saved after {saved_rows} rows");
+        assert_eq!(after.send((1..=9).map(trade).chain([cancel(1)])).await, (9, vec![]));
     }
+}
+
+#[tokio::test]
+async fn trade_log_gets_an_old_trade_again_with_its_cancellation() {
+    let before = Bench::new(100, 100);
+    before.market.log_trades();
+    before.send_logged((1..=9).map(trade)).await;
+    let saved = before.saved();
+    before.clock.advance(Duration::from_mins(6));
+
+    // The log has dropped its first row by now.
+    let mut rows = before.send_logged([cancel(2)]).await;
+    let second = before.send_logged([cancel(1)]).await;
+    assert!(second[0].len() < rows[0].len(), "the trades are written again only once");
+    rows.extend(second);
+
+    let after = Bench::new(100, 100);
+    after.market.restore_traded(saved, false, &LoggedTrades::decode(rows), |_| None);
+    assert_eq!(after.page(None, 100).await["trades"], before.page(None, 100).await["trades"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn trade_and_its_repetition_are_refused_until_the_store_has_it() {
+    let bench = Bench::new(100, 100);
+    bench.market.log_trades();
+    for _ in 0..2 {
+        let answer = bench.send([trade(1), quote_with("B", 7, |_| {})]).await;
+        assert_eq!(answer, (0, vec!["not_committed".to_owned()]));
+        assert_eq!(bench.ticker().await["last"], "1", "subscribers do not wait");
+    }
+
+    UnloggedTrades::take(&bench.market).confirm();
+    assert_eq!((bench.send([trade(1)]).await, bench.volume()), ((1, vec![]), 1.0));
 }
 
 #[tokio::test]
@@ -278,7 +326,7 @@ async fn saved_bars_guard_against_repetitions_if_the_value_has_lost_its_trades()
     let older_version = Bench::new(100, 100);
     older_version.send([quote_with("A", 7, |_| {})]).await;
     let after = Bench::new(100, 100);
-    after.market.restore_traded(older_version.saved(), false, |_| Some(40));
+    after.market.restore_traded(older_version.saved(), false, &LoggedTrades::default(), |_| Some(40));
     assert_eq!((after.send([trade(40), trade(41)]).await, after.volume()), ((0, vec!["too_late".to_owned()]), 1.0));
     let next = Bench::new(100, 100);
     next.market.restore(after.saved(), false);
@@ -298,8 +346,8 @@ async fn trades_from_before_the_start_wait_for_the_store() {
     assert_eq!(report.rejected[1].rejection, *refused);
     after.market.restore(before.saved(), false);
     after.market.saved_loaded();
-    assert_eq!(after.send((1..=3).map(trade)).await, (0, vec!["too_late".to_owned(); 2]));
-    assert_eq!((after.volume(), *after.totals.gaps.lock()), (2.0, 0));
+    assert_eq!(after.send((1..=3).map(trade)).await, (1, vec!["too_late".to_owned()]));
+    assert_eq!(ids(&after.page(None, 10).await), [2, 9, 3]);
 }
 
 #[tokio::test]
@@ -317,27 +365,31 @@ async fn node_that_cannot_save_takes_quotes_but_no_trades() {
 }
 
 #[tokio::test]
-async fn saved_trades_that_arrive_after_their_repetitions_cause_a_gap() {
+async fn saved_trades_that_arrive_after_their_repetitions_count_once() {
     let before = Bench::new(100, 100);
     before.send((1..=3).map(trade)).await;
-    for (id, gaps) in [(1, 1), (3, 1), (4, 0)] {
+    for (id, all) in [(1, vec![1, 2, 3]), (3, vec![1, 2, 3]), (4, vec![1, 2, 3, 4])] {
         let after = Bench::new(100, 100);
         after.clock.advance(Duration::from_secs(5));
         after.send([trade(id)]).await;
-        after.market.restore(before.saved(), false);
-        after.market.sweep();
-        assert_eq!(*after.totals.gaps.lock(), gaps, "trade {id}");
+        after.market.restore(before.remembered(), false);
+
+        let mut listed = ids(&after.page(None, 10).await);
+        listed.sort_unstable();
+        assert_eq!(listed, all);
     }
 }
 
 #[tokio::test]
 async fn only_a_new_trade_after_missed_ones_causes_a_gap() {
     let bench = Bench::new(100, 100);
+    let has_gap =
+        || bench.market.summary(&symbol("A"), &"".parse().unwrap()).unwrap().days.traded.unwrap().daily.bar.gap;
     let after_gap = |id: u32| record("A", id, Some(id.into()), (id, 1), |terms| terms.follows_gap = true);
     bench.send([trade(1), after_gap(1)]).await;
-    assert_eq!(*bench.totals.gaps.lock(), 0, "another publisher had this trade");
+    assert!(!has_gap(), "another publisher had this trade");
     bench.send([after_gap(5)]).await;
-    assert_eq!(*bench.totals.gaps.lock(), 1);
+    assert!(has_gap());
 }
 
 #[tokio::test]
@@ -361,21 +413,31 @@ async fn forgotten_trades_leave_the_prices() {
 }
 
 #[tokio::test]
-async fn overlap_of_a_split_has_the_trades_and_changes_of_both_sides() {
+async fn trades_of_two_histories_count_once() {
     let former = Bench::new(100, 100);
-    let same_time = |id| record("A", id, Some(1), (id, id), |_| {});
-    former.send((1..=3).map(same_time)).await;
+    former.send((1..=3).map(trade)).await;
     let current = Bench::new(100, 100);
     current.clock.advance(Duration::from_secs(5));
-    current.market.restore(former.saved(), false);
-    former.send([cancel(1), cancel(2), trade(10), trade(11)]).await;
+    current.market.restore(former.remembered(), false);
+
+    former.send([cancel(1), cancel(2), trade(10), trade(13)]).await;
     current.send([cancel(1), cancel(3), trade(12), trade(10)]).await;
-    let newest = async |bench: &Bench, limit| bench.market.trades(symbol("A"), None, limit).await.unwrap().run;
-    let overlap = super::Overlap::of(&newest(&former, 99).await, &newest(&current, 99).await);
-    let price = |trade: Option<crate::TapTrade>| trade.map(|trade| trade.price.to_f64());
-    let changes: Vec<_> = overlap.changes.iter().map(|change| (price(change.removed), price(change.added))).collect();
-    assert_eq!((changes, overlap.is_exact), (vec![(Some(10.0), None), (None, Some(1.0))], true));
-    assert!(!super::Overlap::of(&newest(&former, 99).await, &newest(&current, 3).await).is_exact);
+    for _ in 0..2 {
+        current.market.restore(former.remembered(), false);
+        let day = current.market.summary(&symbol("A"), &"".parse().unwrap()).unwrap().days.traded.unwrap().daily;
+        assert_eq!(day.totals.unwrap().turnover.to_string(), "35");
+        assert_eq!(current.volume(), 0.0, "scripts get only the trades of publishers");
+        assert_eq!(current.ticker().await["last"], "13");
+    }
+}
+
+#[tokio::test]
+async fn id_with_a_later_time_and_another_price_is_another_trade() {
+    let bench = Bench::new(100, 100);
+    let reused = || record("A", 1, Some(50), (7, 1), |_| {});
+    assert_eq!(bench.send([trade(1), reused()]).await, (0, vec![]));
+    assert_eq!(bench.send([trade(1), reused()]).await, (2, vec![]));
+    assert_eq!((bench.volume(), bench.ticker().await["last"].take()), (2.0, json!("7")));
 }
 
 #[tokio::test]

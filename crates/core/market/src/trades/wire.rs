@@ -3,14 +3,18 @@
 use bytes::Bytes;
 use prost::Message as _;
 use smol_str::SmolStr;
+use tickwire_bars::{Head, LostTime, position_from_wire, position_to_wire};
 use tickwire_proto::mesh::v1 as pb;
-use tickwire_pubsub::wire::{WireError, stamp_from_wire, stamp_to_wire};
-use tickwire_quotes::Auction;
+use tickwire_pubsub::{
+    Stamp,
+    wire::{WireError, stamp_from_wire, stamp_to_wire},
+};
+use tickwire_quotes::{Auction, decimal_from_wire, decimal_to_wire};
 
-use super::{Horizon, ReadOrder, TradePage, TradeQuery, TradeRecord, TradeRun};
+use super::{Horizon, LedgerCopy, Lineage, ReadOrder, TradePage, TradeQuery, TradeRecord, TradeRun};
 use crate::{
     Quote, QuoteFields, Rejection, Since, Symbol, TradeAction, TradeEffect, TradeSide, TradeTerms,
-    wire::{decimal_from_wire, decimal_to_wire, symbol_from_wire},
+    summary::wire::EncodedSummary, wire::symbol_from_wire,
 };
 
 /// Precedes the id of a forwarded trade. The owner ignores an id without it.
@@ -111,6 +115,8 @@ fn record_to_wire(record: &TradeRecord) -> pb::Trade {
         effect: effect_to_wire(record.effect),
         original: if record.action == TradeAction::New { 0 } else { record.original },
         changed_ts: record.changed_ts,
+        changed: record.changed_us,
+        follows_gap: record.follows_gap,
         auction: auction_to_wire(record.auction),
     }
 }
@@ -128,6 +134,8 @@ fn record_from_wire(trade: pb::Trade, seq: u64) -> Option<TradeRecord> {
         accepted_us: trade.ts.wrapping_add(trade.accepted),
         original: if action == TradeAction::New { seq } else { trade.original },
         changed_ts: trade.changed_ts,
+        changed_us: trade.changed,
+        follows_gap: trade.follows_gap,
         action,
         side: side_from_wire(trade.side),
         effect: effect_from_wire(trade.effect)?,
@@ -141,6 +149,15 @@ pub(crate) fn run_to_wire(run: &TradeRun) -> pb::Trades {
         last: Some(stamp_to_wire(run.last)),
         epoch_start: run.epoch_start,
         is_final: run.is_final,
+        lineage: run.lineage.map(lineage_to_wire),
+        uncommitted: run.uncommitted,
+        is_intact: run.is_intact,
+        head: run.head.as_ref().map(|Head { position, row }| pb::trades::Head {
+            position: Some(position_to_wire(*position)),
+            row: row.clone(),
+        }),
+        unattended_until: run.unattended_until,
+        unfolded: run.unfolded,
         trades: run.records.iter().map(record_to_wire).collect(),
         horizon: Some(pb::trades::Horizon { until: run.horizon.until, ahead_from, ahead_until }),
     }
@@ -156,8 +173,54 @@ pub(crate) fn run_from_wire(run: pb::Trades) -> Result<TradeRun, WireError> {
         last,
         epoch_start: run.epoch_start,
         is_final: run.is_final,
+        is_intact: run.is_intact || (run.is_final && run.lineage.is_none()),
+        lineage: run.lineage.as_ref().map(lineage_from_wire).transpose()?,
+        uncommitted: run.uncommitted,
+        unfolded: run.unfolded,
+        head: run.head.and_then(|head| Some(Head { position: position_from_wire(head.position?), row: head.row })),
+        unattended_until: run.unattended_until,
         records: records.ok_or(WireError::Field("trades.trades"))?,
         horizon: Horizon { until, ahead: Some((ahead_from, ahead_until)).filter(|ahead| *ahead != (0, 0)) },
+    })
+}
+
+fn lineage_to_wire(Lineage { inherited, inherited_ts, patched, merged, branch, lost }: Lineage) -> pb::trades::Lineage {
+    let unless_default = |stamp| (stamp != Stamp::default()).then(|| stamp_to_wire(stamp));
+    pb::trades::Lineage {
+        inherited: unless_default(inherited),
+        inherited_ts,
+        patched,
+        merged: unless_default(merged),
+        branch: unless_default(branch),
+        lost: LostTime::to_wire(lost),
+    }
+}
+
+fn lineage_from_wire(lineage: &pb::trades::Lineage) -> Result<Lineage, WireError> {
+    let or_default = |stamp: Option<&pb::Stamp>| stamp.map_or(Ok(Stamp::default()), stamp_from_wire);
+    Ok(Lineage {
+        inherited: or_default(lineage.inherited.as_ref())?,
+        inherited_ts: lineage.inherited_ts,
+        patched: lineage.patched,
+        lost: LostTime::from_wire(&lineage.lost),
+        merged: or_default(lineage.merged.as_ref())?,
+        branch: or_default(lineage.branch.as_ref())?,
+    })
+}
+
+pub(crate) fn ledger_to_wire(LedgerCopy { symbol, run, summary }: &LedgerCopy) -> pb::Ledger {
+    pb::Ledger {
+        symbol: Bytes::copy_from_slice(symbol.as_str().as_bytes()),
+        trades: Some(run_to_wire(run)),
+        summary: summary.as_ref().map(|summary| Bytes::copy_from_slice(summary.as_bytes())),
+    }
+}
+
+pub(crate) fn ledger_from_wire(ledger: pb::Ledger) -> Result<LedgerCopy, WireError> {
+    Ok(LedgerCopy {
+        symbol: symbol_from_wire(&ledger.symbol).map_err(|_| WireError::Field("ledger.symbol"))?,
+        run: run_from_wire(ledger.trades.ok_or(WireError::Field("ledger.trades"))?)?,
+        summary: ledger.summary.as_deref().and_then(EncodedSummary::from_bytes),
     })
 }
 

@@ -242,6 +242,12 @@ pub struct Trade {
     pub changed_ts: i64,
     #[prost(enumeration = "Auction", tag = "11")]
     pub auction: i32,
+    /// earlier trades are missing
+    #[prost(bool, tag = "12")]
+    pub follows_gap: bool,
+    /// of a correction or cancellation: its own acceptance
+    #[prost(sint64, tag = "13")]
+    pub changed: i64,
 }
 /// Trades of a symbol that follow each other without a gap.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -258,6 +264,23 @@ pub struct Trades {
     /// the owner has saved these trades when it stopped
     #[prost(bool, tag = "5")]
     pub is_final: bool,
+    /// The following fields are not for readers. Releases up to 0.7.0 have none of them.
+    #[prost(message, optional, tag = "6")]
+    pub lineage: ::core::option::Option<trades::Lineage>,
+    /// so many of the last trades were never acknowledged
+    #[prost(uint64, tag = "7")]
+    pub uncommitted: u64,
+    /// no acknowledged trade is missing without a mark
+    #[prost(bool, tag = "8")]
+    pub is_intact: bool,
+    #[prost(message, optional, tag = "9")]
+    pub head: ::core::option::Option<trades::Head>,
+    /// the end of a long time in which no node took trades
+    #[prost(sint64, optional, tag = "10")]
+    pub unattended_until: ::core::option::Option<i64>,
+    /// so many of the last trades are not in the summary that comes with them
+    #[prost(uint64, tag = "11")]
+    pub unfolded: u64,
 }
 /// Nested message and enum types in `Trades`.
 pub mod trades {
@@ -271,6 +294,168 @@ pub mod trades {
         pub ahead_from: i64,
         #[prost(sint64, tag = "3")]
         pub ahead_until: i64,
+    }
+    /// How the epoch continues earlier ones.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Lineage {
+        /// the last trade before it, in the epoch that accepted that trade
+        #[prost(message, optional, tag = "1")]
+        pub inherited: ::core::option::Option<super::Stamp>,
+        /// the latest event time up to `branch`
+        #[prost(sint64, optional, tag = "2")]
+        pub inherited_ts: ::core::option::Option<i64>,
+        /// the clock of the last epoch before which trades may be missing, or 0
+        #[prost(uint64, tag = "3")]
+        pub patched: u64,
+        /// the end of the last fork whose trades were taken
+        #[prost(message, optional, tag = "4")]
+        pub merged: ::core::option::Option<super::Stamp>,
+        /// the last trade before the last takeover
+        #[prost(message, optional, tag = "5")]
+        pub branch: ::core::option::Option<super::Stamp>,
+        /// the first and the last time at which trades may be missing, or nothing
+        #[prost(sint64, repeated, tag = "6")]
+        pub lost: ::prost::alloc::vec::Vec<i64>,
+    }
+    /// The row with the newest bars of these trades.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Head {
+        #[prost(message, optional, tag = "1")]
+        pub position: ::core::option::Option<super::TradePosition>,
+        #[prost(bytes = "bytes", tag = "2")]
+        pub row: ::prost::bytes::Bytes,
+    }
+}
+/// A place in the trades of a symbol. The time tells two histories apart that have the same number.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TradePosition {
+    #[prost(uint64, tag = "1")]
+    pub seq: u64,
+    #[prost(sint64, tag = "2")]
+    pub accepted: i64,
+}
+/// The owner sends new trades to a node that keeps a copy of them.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AppendRequest {
+    #[prost(message, repeated, tag = "1")]
+    pub appends: ::prost::alloc::vec::Vec<append_request::Append>,
+}
+/// Nested message and enum types in `AppendRequest`.
+pub mod append_request {
+    #[derive(Clone, PartialEq, ::prost::Message)]
+    pub struct Append {
+        /// its stamp has the epoch of the owner's claim
+        #[prost(message, optional, tag = "1")]
+        pub copy: ::core::option::Option<super::Copy>,
+        /// the rest of that claim
+        #[prost(uint32, tag = "2")]
+        pub handovers: u32,
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AppendResponse {
+    /// For each append, the number from which the node has all trades now. 0: it knows another claim.
+    #[prost(uint64, repeated, tag = "1")]
+    pub holds_from: ::prost::alloc::vec::Vec<u64>,
+}
+/// The remembered trades of a symbol, with the summary that counts them.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Ledger {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub symbol: ::prost::bytes::Bytes,
+    #[prost(message, optional, tag = "2")]
+    pub trades: ::core::option::Option<Trades>,
+    #[prost(bytes = "bytes", optional, tag = "3")]
+    pub summary: ::core::option::Option<::prost::bytes::Bytes>,
+}
+/// A node that has taken symbols over asks for copies of their trades that are better than its own.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SurveyRequest {
+    #[prost(message, repeated, tag = "1")]
+    pub queries: ::prost::alloc::vec::Vec<survey_request::Query>,
+}
+/// Nested message and enum types in `SurveyRequest`.
+pub mod survey_request {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Query {
+        #[prost(message, optional, tag = "1")]
+        pub claim: ::core::option::Option<super::Claim>,
+        /// the last trade that it has. Without it, any copy is welcome
+        #[prost(message, optional, tag = "2")]
+        pub newest: ::core::option::Option<super::Stamp>,
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SurveyResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub ledgers: ::prost::alloc::vec::Vec<Ledger>,
+    /// the number of queries that fit into this response
+    #[prost(uint32, tag = "2")]
+    pub answered: u32,
+}
+/// Trades that the owner of their symbol may lack, because another node has owned it at the same time.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ForksRequest {
+    #[prost(message, repeated, tag = "1")]
+    pub ledgers: ::prost::alloc::vec::Vec<Ledger>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ForksResponse {
+    /// the positions of the symbols that the node does not own
+    #[prost(uint32, repeated, tag = "1")]
+    pub refused: ::prost::alloc::vec::Vec<u32>,
+}
+/// A node that drains waits until other nodes have copies of the trades that it has kept. The response is empty.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FlushRequest {}
+/// What bars of trades need to continue from a row or on another node.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Fold {
+    /// the bars have the trades up to here. Absent if they lack an earlier part
+    #[prost(message, optional, tag = "1")]
+    pub position: ::core::option::Option<TradePosition>,
+    /// no store has further parts of them
+    #[prost(bool, tag = "2")]
+    pub is_exact: bool,
+    /// trades may be missing before the next one
+    #[prost(bool, tag = "3")]
+    pub is_interrupted: bool,
+    /// from the shortest interval to the longest
+    #[prost(message, repeated, tag = "4")]
+    pub series: ::prost::alloc::vec::Vec<fold::Series>,
+    #[prost(message, repeated, tag = "5")]
+    pub stale: ::prost::alloc::vec::Vec<fold::StaleBar>,
+    /// they were put together from parts, so they may not have exactly these trades
+    #[prost(bool, tag = "7")]
+    pub is_united: bool,
+    /// the first and the last time at which trades may be missing, or nothing
+    #[prost(sint64, repeated, tag = "6")]
+    pub lost: ::prost::alloc::vec::Vec<i64>,
+}
+/// Nested message and enum types in `Fold`.
+pub mod fold {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Series {
+        /// earlier bars may be elsewhere
+        #[prost(sint64, optional, tag = "1")]
+        pub known_from: ::core::option::Option<i64>,
+        #[prost(bool, tag = "2")]
+        pub gap_before_next: bool,
+        /// Only in a row: the times of open and close of its last bars, each as the difference to the start of its bar.
+        #[prost(sint64, repeated, tag = "3")]
+        pub edges: ::prost::alloc::vec::Vec<i64>,
+    }
+    /// A bar that must be built again.
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct StaleBar {
+        /// its place among the series
+        #[prost(uint32, tag = "1")]
+        pub interval: u32,
+        #[prost(sint64, tag = "2")]
+        pub start: i64,
+        /// 0: it may be from another history; 1: its prices may be wrong; 2: it lacks a change
+        #[prost(uint32, tag = "3")]
+        pub staleness: u32,
     }
 }
 /// Reads trades from their owner.
@@ -690,6 +875,9 @@ pub struct SymbolBars {
     pub returns: ::prost::alloc::vec::Vec<SquaredReturns>,
     #[prost(message, repeated, tag = "21")]
     pub waiting_prices: ::prost::alloc::vec::Vec<symbol_bars::Prices>,
+    /// only in bars of trades. Nodes of 0.7.0 send none, and use `waiting`
+    #[prost(message, optional, tag = "22")]
+    pub fold: ::core::option::Option<Fold>,
 }
 /// Nested message and enum types in `SymbolBars`.
 pub mod symbol_bars {
@@ -723,7 +911,7 @@ pub mod symbol_bars {
         pub packed: ::core::option::Option<super::stored_bars::Series>,
         #[prost(message, optional, tag = "8")]
         pub packed_restored: ::core::option::Option<super::stored_bars::Series>,
-        /// the restored part of the first bar has none of its trades
+        /// only nodes of 0.7.0 use it
         #[prost(bool, tag = "9")]
         pub continues_restored: bool,
     }
@@ -850,6 +1038,9 @@ pub struct StoredBars {
     /// only in the row with the newest bars of trades
     #[prost(message, repeated, tag = "20")]
     pub closing: ::prost::alloc::vec::Vec<ClosingTrade>,
+    /// the same. Releases up to 0.7.0 have none
+    #[prost(message, optional, tag = "21")]
+    pub fold: ::core::option::Option<Fold>,
 }
 /// Nested message and enum types in `StoredBars`.
 pub mod stored_bars {
@@ -1042,7 +1233,7 @@ pub struct DerivedResponse {}
 /// A request from one part of a node to the same part of another node.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Request {
-    #[prost(oneof = "request::Body", tags = "1, 2, 3, 4, 5, 6")]
+    #[prost(oneof = "request::Body", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10")]
     pub body: ::core::option::Option<request::Body>,
 }
 /// Nested message and enum types in `Request`.
@@ -1061,11 +1252,19 @@ pub mod request {
         Trades(super::TradesRequest),
         #[prost(message, tag = "6")]
         Books(super::BooksRequest),
+        #[prost(message, tag = "7")]
+        Append(super::AppendRequest),
+        #[prost(message, tag = "8")]
+        Survey(super::SurveyRequest),
+        #[prost(message, tag = "9")]
+        Forks(super::ForksRequest),
+        #[prost(message, tag = "10")]
+        Flush(super::FlushRequest),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Response {
-    #[prost(oneof = "response::Body", tags = "1, 2, 3, 4, 5, 6")]
+    #[prost(oneof = "response::Body", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9")]
     pub body: ::core::option::Option<response::Body>,
 }
 /// Nested message and enum types in `Response`.
@@ -1084,6 +1283,12 @@ pub mod response {
         Trades(super::TradesResponse),
         #[prost(message, tag = "6")]
         Books(super::BooksResponse),
+        #[prost(message, tag = "7")]
+        Append(super::AppendResponse),
+        #[prost(message, tag = "8")]
+        Survey(super::SurveyResponse),
+        #[prost(message, tag = "9")]
+        Forks(super::ForksResponse),
     }
 }
 /// Microseconds since the Unix epoch, without `to`.

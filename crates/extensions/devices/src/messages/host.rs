@@ -26,7 +26,7 @@ use super::{
     channel::to_broadcast,
     permissions::{TopicRules, name_of, route_of},
 };
-use crate::metrics::dropped;
+use crate::{metrics::dropped, settings::TopicConfig};
 
 /// The node, as its broker sees it.
 #[derive(Debug)]
@@ -141,8 +141,8 @@ impl Host for NodeHost {
 
     fn offline_messages(&self, topic: &str) -> usize {
         let settings = self.core.settings.load();
-        match name_of(topic).and_then(|name| settings.channel_of(&name)).map(|setting| &setting.rule.kind) {
-            Some(ChannelKind::Topic { offline_messages }) => *offline_messages,
+        match name_of(topic).and_then(|name| settings.channel_of(&name)) {
+            Some(setting) if setting.rule.kind == ChannelKind::Topic => TopicConfig::of(&setting.rule).offline_messages,
             _ => 0,
         }
     }

@@ -200,7 +200,7 @@ impl<'a> TopicRules<'a> {
         let setting = mqtt_channel_of(self.0, name).ok_or(Reason::NotAuthorized)?;
         let place = match (&setting.room, &setting.rule.kind) {
             (Some(rule), _) => TopicKind::Room(Arc::clone(rule)),
-            (None, ChannelKind::Topic { .. }) => TopicKind::Messages,
+            (None, ChannelKind::Topic) => TopicKind::Messages,
             (None, ChannelKind::Ticker) => {
                 let symbol = name.strip_prefix(TICKER_PREFIX).and_then(|symbol| Symbol::new(symbol).ok());
                 symbol.map(|_| TopicKind::Ticker).ok_or(Reason::InvalidTopic)?

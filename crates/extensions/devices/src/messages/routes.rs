@@ -16,7 +16,7 @@ pub fn mqtt_channel_of<'s>(settings: &'s ActiveSettings, topic: &str) -> Option<
         Route::Channel(index) => Some(&settings.channels[index]),
         Route::TopicType(_) | Route::Watchlist | Route::Occupancy => {
             let catch_all = settings.channels.iter().find(|setting| setting.rule.pattern.matches(topic));
-            catch_all.filter(|setting| matches!(setting.rule.kind, ChannelKind::Topic { .. }))
+            catch_all.filter(|setting| setting.rule.kind == ChannelKind::Topic)
         }
         Route::Custom(_) | Route::Operators | Route::Internal | Route::CoreRoom(_) | Route::NotAtEdge => None,
     }
@@ -32,7 +32,7 @@ pub(super) fn device_route<'n>(settings: &ActiveSettings, name: &'n str) -> Opti
         Some(names) if is_spelled_out && names.precedence != Precedence::Reserved => return None,
         Some(names) => Route::TopicType(names.topic_type),
         None if is_spelled_out || channel.is_some_and(|channel| channel.room.is_some()) => return None,
-        None if settings.channel_of(plain).is_some_and(|it| matches!(it.rule.kind, ChannelKind::Topic { .. })) => {
+        None if settings.channel_of(plain).is_some_and(|it| it.rule.kind == ChannelKind::Topic) => {
             return None;
         }
         None => settings.route_of(plain)?,

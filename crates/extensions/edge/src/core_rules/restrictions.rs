@@ -5,10 +5,12 @@ use std::{sync::Arc, time::Duration};
 use tickwire_access::settings::{ChannelSetting, Policy, Route, Routes, Routing, TopicTypePattern, UpstreamRules};
 use tickwire_auth::LicenceClaims;
 use tickwire_config::{
-    Access, AnonymousPermissions, ChannelKind, ChannelRule, Config, DEFAULT_STATE, StateConfig, default_access,
+    Access, AnonymousPermissions, ChannelKind, ChannelRule, Config, RuleSettings, default_access,
     edge::{is_listed, rooms_in},
 };
+use tickwire_devices::settings::TopicConfig;
 use tickwire_pubsub::Pattern;
+use tickwire_shared::settings::StateConfig;
 
 use super::{CoreKind, CoreRules};
 
@@ -100,20 +102,27 @@ fn channels(config: &Config, core: &CoreRules) -> Vec<(ChannelRule, Option<Arc<s
     let own = if config.has_channel_rules { &config.channels[..] } else { &any };
     let mut combined = Vec::new();
     for channel in &core.channels {
-        let kind = match channel.kind {
+        let (kind, settings) = match channel.kind {
             CoreKind::Custom => continue,
-            CoreKind::Ticker => ChannelKind::Ticker,
-            CoreKind::State { tick } => ChannelKind::State(StateConfig { tick, ..DEFAULT_STATE }),
-            CoreKind::Topic { offline_messages } => ChannelKind::Topic { offline_messages },
-            CoreKind::Room | CoreKind::Doc | CoreKind::Occupancy | CoreKind::Unknown => ChannelKind::Occupancy,
+            CoreKind::Ticker => (ChannelKind::Ticker, RuleSettings::default()),
+            CoreKind::State { tick } => {
+                (ChannelKind::State, RuleSettings::new(StateConfig { tick, ..StateConfig::DEFAULT }))
+            }
+            CoreKind::Topic { offline_messages } => {
+                (ChannelKind::Topic, RuleSettings::new(TopicConfig { offline_messages }))
+            }
+            CoreKind::Room | CoreKind::Doc | CoreKind::Occupancy | CoreKind::Unknown => {
+                (ChannelKind::Occupancy, RuleSettings::default())
+            }
         };
 
         let guard = &channel.guard;
         for (pattern, own) in own.iter().filter_map(|own| Some((common(&channel.pattern, &own.pattern)?, own))) {
             let join = stricter(channel.join, own.join);
             let write = stricter(channel.write, own.write);
-            let mut rule = ChannelRule { pattern, kind: kind.clone(), join, write, presence: false };
-            if matches!(kind, ChannelKind::Ticker | ChannelKind::State(_)) {
+            let mut rule =
+                ChannelRule { pattern, kind: kind.clone(), join, write, presence: false, settings: settings.clone() };
+            if matches!(kind, ChannelKind::Ticker | ChannelKind::State) {
                 let allowed = core.allow.iter().filter_map(|allowed| common(&rule.pattern, allowed));
                 combined.extend(allowed.map(|pattern| (ChannelRule { pattern, ..rule.clone() }, guard.clone())));
                 rule.join = Access::Nobody;
@@ -126,7 +135,7 @@ fn channels(config: &Config, core: &CoreRules) -> Vec<(ChannelRule, Option<Arc<s
         }
     }
     // The core cluster has no rule for the rest of these topics, so their messages stay at the edge location.
-    let local = config.channels.iter().filter(|rule| matches!(rule.kind, ChannelKind::Topic { .. }));
+    let local = config.channels.iter().filter(|rule| rule.kind == ChannelKind::Topic);
     combined.extend(local.map(|rule| (ChannelRule { presence: false, ..rule.clone() }, None)));
     combined
 }
@@ -161,9 +170,9 @@ fn routes_at_edge(routes: &Routes, channels: &[ChannelRule]) -> Routes {
             continue;
         };
         match channels[index].kind {
-            ChannelKind::Ticker | ChannelKind::State(_) | ChannelKind::Topic { .. } => marked.push((pattern, route)),
+            ChannelKind::Ticker | ChannelKind::State | ChannelKind::Topic => marked.push((pattern, route)),
             ChannelKind::Room { .. } => rooms.push((pattern, Route::CoreRoom(index))),
-            ChannelKind::Doc(_) | ChannelKind::Occupancy => {
+            ChannelKind::Doc | ChannelKind::Occupancy => {
                 marked.append(&mut rooms);
                 marked.push((pattern, Route::NotAtEdge));
             }

@@ -16,11 +16,12 @@ use tickwire_edge_rules::{Call, FromEdge};
 use tickwire_market::Upstream;
 use tickwire_pubsub::{
     Lane, Members, NodeId, Part, Peers, RequestError, SendError, View,
-    requests::{CallError, Request, decode_answer, encode_request},
+    requests::{CallError, PeerClient, Request, decode_answer, encode_request},
 };
+use tickwire_topics::quotes::UpstreamReads;
 
 use super::EdgeNode;
-use crate::calls::unanswered;
+use crate::{calls::unanswered, reads::CoreReads};
 
 /// For this long, equal requests share one response, so that the traffic on the link does not grow with the number of
 /// clients.
@@ -39,6 +40,16 @@ impl RecentReads {
 }
 
 impl EdgeNode {
+    /// A client whose only peer is the core cluster.
+    pub fn core_client(self: &Arc<Self>) -> PeerClient {
+        PeerClient::new(Arc::clone(self) as _, Arc::clone(self) as _)
+    }
+
+    /// Reads bars, statistics and rankings from the core cluster.
+    pub fn reads(self: &Arc<Self>, symbols_max: usize) -> Arc<dyn UpstreamReads> {
+        Arc::new(CoreReads::new(self.core_client(), self.core.clone(), symbols_max))
+    }
+
     /// Sends a request to the core cluster at once. No other caller shares its answer.
     pub(crate) fn ask<R: Request>(
         &self,

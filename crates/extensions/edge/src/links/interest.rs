@@ -16,7 +16,7 @@ use tickwire_edge_rules::{Follow, FromCore};
 use tickwire_market::{JoinRefusal, JoinRequest, Symbol, TRADES_PREFIX, TradeJoin, symbol_of_internal_topic};
 use tickwire_pubsub::{SinkId, Stamp, Subscription, Topic};
 use tickwire_runtime::{telemetry, telemetry::truncated};
-use tickwire_shared::{replication::encode_update, state::StateGuard};
+use tickwire_shared::{replication::encode_update, settings::StateConfig, state::StateGuard};
 use tickwire_topics::reading::params::MAX_RATE_LONGEST;
 use tokio_util::sync::DropGuard;
 
@@ -118,7 +118,7 @@ impl Interest {
             let source = if trades.is_some() { Source::Trades(symbol) } else { Source::Ticker(symbol) };
             return may_read.then_some(source).ok_or("forbidden");
         }
-        let action = match settings.state_rule(topic) {
+        let action = match StateConfig::of(&settings, topic) {
             _ if topic.as_str() == SCRIPTS_STATE => return Ok(Source::State),
             Some(_) if self.links.scripts.is_used_at_edge(topic) => Action::ReadForCode,
             Some(_) => Action::Read,

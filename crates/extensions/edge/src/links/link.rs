@@ -25,7 +25,7 @@ use tickwire_pubsub::{
     requests::{Handlers, Request, decode_answer, encode_request},
 };
 use tickwire_runtime::telemetry;
-use tickwire_topics::quotes::MayRead;
+use tickwire_topics::rows::MayRead;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, broadcast::error::RecvError, mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
@@ -33,6 +33,7 @@ use super::{EdgeLinks, interest::Interest, may_read_ticker, messages::BATCH_MAX,
 use crate::{
     calls::{CALLS_MAX, Calls, unanswered},
     core_rules::{self, CoreRules},
+    reads,
     relay::Relay,
 };
 
@@ -442,10 +443,7 @@ impl EdgeLinks {
         let location = Arc::clone(&link.location);
         let may_read: MayRead = Arc::new(move |topic| may_read_ticker(&settings.load(), &location, topic));
         let mut handlers = Handlers::default();
-        self.node.bars.quotes.serve_edge_node(Arc::clone(&may_read), &mut handlers);
-        self.node.bars.serve_edge_node(Arc::clone(&may_read), &mut handlers);
-        self.node.derived_source.serve_edge_node(Arc::clone(&may_read), &mut handlers);
-        self.node.rows.serve_edge_node(Arc::clone(&may_read), &mut handlers);
+        reads::serve(&self.node, &may_read, &mut handlers);
         self.node.disconnects.serve_log(&mut handlers);
         let CoreParts { settings, streams, lifecycle, .. } = &**self.node.core;
         Relay::serve(

@@ -11,14 +11,17 @@ use futures_util::future::join_all;
 use serde_json::json;
 use tickwire_access::permissions::{Action, TopicOwner};
 use tickwire_broker::{Message, Published, Qos, Refusal, has_too_many_levels, is_valid_topic};
-use tickwire_config::{ChannelKind, KeyAccess, KeyConfig, StateConfig};
+use tickwire_config::ChannelKind;
 use tickwire_devices::messages::{mqtt_channel_of, name_of};
 use tickwire_edge_rules::{Batch, Confirmation, FromCore, QueuedMessage, Receipt, Step};
 use tickwire_market::Moment;
 use tickwire_mqtt::with_user_properties;
 use tickwire_pubsub::{Pattern, Topic};
 use tickwire_runtime::{telemetry, telemetry::truncated};
-use tickwire_shared::state::{StateGuard, read_change};
+use tickwire_shared::{
+    settings::{KeyAccess, KeyConfig, StateConfig},
+    state::{StateGuard, read_change},
+};
 use tickwire_state::Fold as _;
 use tokio::sync::mpsc;
 
@@ -53,8 +56,6 @@ const RECEIPT_KEEP: Duration = Duration::from_hours(90 * 24);
 const EDGE_QUEUES_STATE: &str = "\u{1}\u{1}sites";
 
 static RECEIPTS: LazyLock<StateConfig> = LazyLock::new(|| StateConfig {
-    tick: Duration::ZERO,
-    keep: Duration::MAX,
     record_bytes: 1 << 10,
     records: 200_000,
     bytes: 48 << 20,
@@ -64,6 +65,7 @@ static RECEIPTS: LazyLock<StateConfig> = LazyLock::new(|| StateConfig {
         ends_with_client: false,
         ttl: Some(RECEIPT_KEEP),
     }],
+    ..StateConfig::DEFAULT
 });
 
 /// Whether an edge node may forward the messages of a topic to the core cluster. A message to a user names its sender,
@@ -361,8 +363,7 @@ impl EdgeLinks {
         if !may_be_forwarded(&name) {
             return Err("forbidden");
         }
-        let entry =
-            mqtt_channel_of(&settings, &name).filter(|entry| matches!(entry.rule.kind, ChannelKind::Topic { .. }));
+        let entry = mqtt_channel_of(&settings, &name).filter(|entry| entry.rule.kind == ChannelKind::Topic);
         let gate = settings.channel_gate(entry.ok_or("unmatched_topic")?, &name);
         gate.authorize(settings.edge_node(&link.location), Action::Send, &name).map_err(|error| error.code())?;
         if topic.len() + queued.payload.len() + queued.properties.len() > self.devices.limits.packet_bytes {

@@ -7,8 +7,6 @@
 #[cfg(any(feature = "kafka", feature = "nats", feature = "rabbitmq"))]
 mod clients;
 mod connection;
-#[cfg(test)]
-mod contract;
 mod error;
 pub mod memory;
 mod record;

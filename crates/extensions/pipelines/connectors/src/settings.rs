@@ -157,3 +157,8 @@ pub enum Compression {
     /// Batches are sent as they are.
     None,
 }
+
+#[test]
+fn missing_client_names_its_cargo_option() {
+    assert!(BrokerKind::RabbitMq.not_built().message.ends_with("cargo build --features rabbitmq"));
+}

@@ -82,6 +82,7 @@ impl Bench {
             peers: node,
             pubsub: pubsub.clone(),
             clock: clock.clone(),
+            bars: None,
             taps: vec![],
             recorder: Some(log.clone()),
         };

@@ -2,9 +2,10 @@
 
 use std::{collections::HashSet, path::PathBuf};
 
+use tickwire_bars::Interval;
 use tickwire_config::{HOUR, Section, Setting, TreeNode, client_tls, millis, read_secret, secs};
 use tickwire_connectors::BrokerKind;
-use tickwire_market::{Symbol, bars::Interval};
+use tickwire_market::Symbol;
 use tickwire_pubsub::Pattern;
 use tickwire_sinks::sink::{
     AllRefused, Destination, Format, HttpSettings, PointTime, SinkConfig, SinkStart, UrlSetting, What, check_headers,

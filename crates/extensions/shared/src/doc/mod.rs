@@ -15,7 +15,6 @@ use tickwire_access::{gate, permissions::Gate};
 use tickwire_channels::{
     Channel, ChannelHandle, Context, Flow, JoinRequest, Joined, Joining, Kind, Refusal, Status, channel::reason_payload,
 };
-use tickwire_config::DocConfig;
 use tickwire_market::Answer;
 use tickwire_pubsub::Payload;
 use tickwire_runtime::telemetry;
@@ -30,6 +29,7 @@ pub(crate) use self::{
     socket::DocSockets,
 };
 use super::replication::{SharedTopics, TopicGuard};
+use crate::settings::DocConfig;
 
 /// The event of messages in both directions.
 const EVENT: &str = "yjs";

@@ -7,14 +7,13 @@ use std::sync::{
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use tickwire_config::DocConfig;
 use tickwire_market::Answer;
 use tickwire_runtime::telemetry;
 use tickwire_state::{DocumentChange, DocumentRefusal, Edit, Writer};
 use tickwire_yjs::{DecodeError, Message, StateVector, SyncMessage, Update, UpdateError};
 
 use super::DocGuard;
-use crate::replication::SubmitError;
+use crate::{replication::SubmitError, settings::DocConfig};
 
 /// A client on a document. Its cursors end with it.
 #[derive(Debug)]

@@ -23,7 +23,6 @@ use tickwire_access::{
 };
 use tickwire_auth::Principal;
 use tickwire_channels::SocketInfo;
-use tickwire_config::ChannelKind;
 use tickwire_market::Answer;
 use tickwire_pubsub::{Delivery, OriginId, Payload, ReaderEnd, ReaderHub, ReaderQueue, Topic};
 use tickwire_runtime::telemetry;
@@ -44,6 +43,7 @@ use tokio_tungstenite::{
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::{DocProblem, DocSession, Documents, Reaction, SocketEnd, library::Library};
+use crate::settings::DocConfig;
 
 /// The prefix of a document's topic. The libraries send only the rest of the name.
 const PREFIX: &str = "doc:";
@@ -164,10 +164,7 @@ impl DocSockets {
     /// The size of the largest document that the configuration allows.
     pub(crate) fn bytes_max(&self) -> usize {
         let settings = self.settings.load();
-        let sizes = settings.channels.iter().map(|setting| match &setting.rule.kind {
-            ChannelKind::Doc(rule) => rule.bytes,
-            _ => 0,
-        });
+        let sizes = settings.channels.iter().filter_map(|it| Some(it.rule.settings.get::<DocConfig>()?.bytes));
         sizes.max().unwrap_or_default()
     }
 
@@ -280,7 +277,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> DocSocket<'_, S> {
         let settings = self.parts.settings.load();
         let is_refused = |open: &OpenDocument| {
             let topic = &open.session.guard.topic().name;
-            settings.doc_rule(topic).is_none()
+            DocConfig::of(&settings, topic).is_none()
                 || settings.authorize(Actor::Client(&open.principal), Action::Read, topic).is_err()
         };
 
@@ -367,7 +364,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> DocSocket<'_, S> {
             return Err(DocProblem { code: "not_at_edge".to_owned(), message });
         }
         settings.channel_of(&topic).ok_or_else(|| unmatched(format!("{topic:?} matches no [[channel]]")))?;
-        let rule = settings.doc_rule(&topic).ok_or_else(|| unmatched(format!("{topic:?} is not a document")))?;
+        let rule = DocConfig::of(&settings, &topic).ok_or_else(|| unmatched(format!("{topic:?} is not a document")))?;
         let client = Actor::Client(&principal);
         settings.authorize(client, Action::Read, &topic).map_err(|error| unauthorized(&error))?;
         let scope = match settings.authorize(client, Action::Send, &topic) {

@@ -61,7 +61,7 @@ impl<C: Content> SharedTopics<C> {
     }
 
     /// Answers the request of another node.
-    fn answer(self: &Arc<Self>, from: &NodeId, name: &Topic, message: Bytes) -> BoxFuture<'static, Bytes> {
+    pub(super) fn answer(self: &Arc<Self>, from: &NodeId, name: &Topic, message: Bytes) -> BoxFuture<'static, Bytes> {
         let Some(request) = wire::decode_request::<C>(message) else {
             return Box::pin(std::future::ready(Bytes::new()));
         };
@@ -75,11 +75,13 @@ impl<C: Content> SharedTopics<C> {
         };
         let (sender, receiver) = oneshot::channel();
         let ticket = self.ticket();
-        let placement = is_read.then(|| self.placement(name));
         self.update(&topic, |state, clock| {
             state.waiting.insert(ticket, Waiting::Node(sender));
             // The other node may have become the leader before this one has recomputed the topic's placement.
-            if let Some(placement) = placement.filter(|placement| placement != state.log.placement()) {
+            if is_read
+                && let placement = self.placement(name)
+                && placement != *state.log.placement()
+            {
                 state.log.place(placement, clock);
             }
             state.log.request(from, request, ticket, clock);

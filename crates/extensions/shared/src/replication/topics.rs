@@ -240,11 +240,9 @@ impl<C: Content> SharedTopics<C> {
         let this = Arc::clone(self);
         self.spawn(async move {
             for topic in this.all() {
-                // The nodes may change again during this loop, so each topic gets the current placement.
-                let placement = this.placement(&topic.name);
                 this.update(&topic, |state, clock| {
                     state.has_lost_nodes = true;
-                    state.log.place(placement, clock);
+                    state.log.place(this.placement(&topic.name), clock);
                 });
                 tokio::task::yield_now().await;
             }
@@ -373,7 +371,8 @@ impl<C: Content> SharedTopics<C> {
         wakes_at
     }
 
-    /// Chooses the leader and the backups of a topic.
+    /// Chooses the leader and the backups of a topic. Call it while the topic is locked, or a placement from before a
+    /// change of the nodes could replace the one from after it, and the topic would follow a dead leader.
     pub(super) fn placement(&self, name: &Topic) -> Placement {
         let (mut placement, is_joining) = {
             let nodes = self.nodes.lock();
@@ -466,5 +465,50 @@ impl<C: Content> SharedTopics<C> {
 impl<C: Content> fmt::Debug for SharedTopics<C> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("SharedTopics").field("topics", &self.topics.lock().len()).finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tickwire_pubsub::{LoneNode, Member};
+    use tickwire_state::{Numbering, Records, Request};
+
+    use super::*;
+    use crate::replication::wire::encode_request;
+
+    /// The first node is the local one.
+    fn nodes(ids: &[&NodeId]) -> Nodes {
+        let members: Vec<_> = ids.iter().copied().cloned().collect();
+        let member =
+            |node: &NodeId| Member { node: node.clone(), state: MemberState::Ready, zone: "".into(), linked: true };
+        Nodes { able: Arc::new(View::new(members[0].clone(), members.iter().map(member).collect())), members }
+    }
+
+    #[tokio::test]
+    async fn request_that_waited_for_its_topic_does_not_bring_back_a_dead_leader() {
+        let [local, dying, successor] = ["a", "b", "c"].map(|name| NodeId::new(name, 1));
+        let lone = Arc::new(LoneNode::new(local.clone()));
+        let peers = PeerClient::new(lone.clone(), lone.clone());
+        let compute = Compute::start(1).unwrap();
+        let topics = Arc::new(SharedTopics::<Records>::new(PubSub::new(lone), peers, Tasks::default(), compute, false));
+        *topics.nodes.lock() = nodes(&[&local, &dying, &successor]);
+        let mut names = (0..).map(|number| Topic::new(&format!("state:{number}")).unwrap());
+        let name = names.find(|name| topics.placement(name).leader == dying).unwrap();
+        let topic = topics.topic(&name).unwrap();
+
+        std::thread::scope(|scope| {
+            let _locked = topic.state.lock();
+            let read = encode_request::<Records>(&Request::Read(Numbering::default()));
+            let ticket = topics.last_ticket.load(Ordering::Relaxed);
+            scope.spawn(|| drop(topics.answer(&successor, &name, read)));
+            // The request takes a ticket just before it waits for the topic.
+            while topics.last_ticket.load(Ordering::Relaxed) == ticket {
+                #[expect(clippy::disallowed_methods, reason = "the test holds a lock, so it cannot await")]
+                std::thread::sleep(Duration::from_millis(10));
+            }
+            *topics.nodes.lock() = nodes(&[&local, &successor]);
+        });
+
+        assert_ne!(topic.read(|state| state.log.placement().leader.clone()), dying);
     }
 }

@@ -4,12 +4,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use serde_json::{Value, json, value::RawValue};
-use tickwire_config::{KeyAccess, StateConfig};
 use tickwire_pubsub::Payload;
 use tickwire_runtime::{idempotency::fingerprint, telemetry};
 use tickwire_state::{Change, ChangeId, ChangeRequest, KeyRule, Limits, Operation, Refusal, Writer};
 
-use crate::replication::SubmitError;
+use crate::{
+    replication::SubmitError,
+    settings::{KeyAccess, StateConfig},
+};
 
 /// Why a change was not confirmed: a stable code, a description, and the data for another attempt.
 #[derive(Debug, Clone)]

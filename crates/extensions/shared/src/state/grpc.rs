@@ -23,6 +23,7 @@ use tickwire_pubsub::Topic;
 use tonic::{Code, Request};
 
 use super::{ChangeProblem, States, read_change};
+use crate::settings::StateConfig;
 
 pub(crate) const SERVICE: &str = pb::STATE_SERVICE_NAME;
 
@@ -46,7 +47,7 @@ async fn change(
     principal.may_publish()?;
     let Plain(request) = call.with_deadline(only(request.into_inner())).await?;
     let settings = state.settings.load();
-    let Some(rule) = settings.state_rule(&request.topic) else {
+    let Some(rule) = StateConfig::of(&settings, &request.topic) else {
         let message = format!("{:?} matches no [[channel]] of the kind \"state\"", request.topic);
         return Err(GrpcError::new(Code::NotFound, "unmatched_topic", message));
     };

@@ -16,7 +16,6 @@ use tickwire_access::{
     settings::ActiveSettings,
 };
 use tickwire_channels::json::canonical;
-use tickwire_config::StateConfig;
 use tickwire_node::{
     Node,
     protocols::{
@@ -36,6 +35,7 @@ use tickwire_runtime::{
 use tickwire_state::ChangeId;
 
 use super::{ChangeProblem, StateGuard, StateSnapshot, States, change_id, position_of, read_change};
+use crate::settings::StateConfig;
 
 /// The beginning of the topics that the path names without it.
 const PREFIX: &str = "state:";
@@ -112,7 +112,7 @@ fn first_position(guard: &StateGuard, id: Option<ChangeId>) -> Stamp {
 fn topic_of(settings: &ActiveSettings, name: &str) -> Result<(Topic, StateConfig), HttpProblem> {
     let (short, whole) = (format!("{PREFIX}{name}"), name.to_owned());
     let names = if name.starts_with(PREFIX) { [whole, short] } else { [short, whole] };
-    let found = names.iter().find_map(|topic| Some((topic, settings.state_rule(topic)?)));
+    let found = names.iter().find_map(|topic| Some((topic, StateConfig::of(settings, topic)?)));
     let (topic, rule) = found.ok_or_else(|| {
         let detail = format!("{:?} matches no [[channel]] of the kind \"state\".", truncated(&names[0]));
         HttpProblem::not_found("unmatched_topic", detail)

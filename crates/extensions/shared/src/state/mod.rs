@@ -14,11 +14,10 @@ mod wire;
 
 use std::sync::Arc;
 
-use tickwire_access::{authorizer::Authorizer, permissions::Gate};
+use tickwire_access::{permissions::Gate, settings::SettingsHandle};
 use tickwire_channels::{
     Channel, Context, Flow, JoinRequest, Joined, Joining, Kind, Refusal, ReservedReply, Status, channel::reason_payload,
 };
-use tickwire_config::StateConfig;
 use tickwire_market::Answer;
 use tickwire_pubsub::{Payload, Stamp};
 use tickwire_runtime::telemetry;
@@ -37,6 +36,7 @@ pub use self::{
 };
 use self::{ending::EndingRecords, sent::Reply};
 use super::replication::{SharedTopic, SharedTopics, SubmitError, TopicGuard};
+use crate::settings::StateConfig;
 
 /// The event of changes, in both directions.
 const CHANGE: &str = "change";
@@ -54,7 +54,7 @@ pub(crate) struct StateKind {
     pub(crate) rule: Arc<StateConfig>,
     /// The permissions of clients.
     pub(crate) gate: Gate,
-    pub(crate) authorizer: Arc<dyn Authorizer>,
+    pub(crate) settings: SettingsHandle,
 }
 
 impl Kind for StateKind {
@@ -65,10 +65,10 @@ impl Kind for StateKind {
         };
         let writer = self.states.writer(request.handle.origin().0, request.socket.user.as_deref());
         let rule = Arc::clone(&self.rule);
-        let authorizer = Arc::clone(&self.authorizer);
+        let settings = self.settings.clone();
         let gate = self.gate;
         let joined = move |guard, StateSnapshot { reply, position, .. }| {
-            let channel = StateChannel { guard, rule, gate, authorizer, writer, ending: EndingRecords::default() };
+            let channel = StateChannel { guard, rule, gate, settings, writer, ending: EndingRecords::default() };
             let joined = Joined::new(channel).reply(Payload::Json(reply)).floor(position);
             Ok(match min_interval {
                 Some(interval) => joined.min_interval(interval),
@@ -89,9 +89,10 @@ impl Kind for StateKind {
 /// A client on a state.
 struct StateChannel {
     guard: StateGuard,
+    /// The rule at the time of the join.
     rule: Arc<StateConfig>,
     gate: Gate,
-    authorizer: Arc<dyn Authorizer>,
+    settings: SettingsHandle,
     writer: Arc<Writer>,
     /// The records that end with this channel.
     ending: EndingRecords,
@@ -112,11 +113,15 @@ impl Channel for StateChannel {
             context.reply(Status::Error, refuse("unauthorized", "changes need a token that covers the topic").0);
             return Flow::Continue;
         }
-        if self.authorizer.trusts(context.topic()) {
+        let settings = self.settings.load();
+        if settings.fixed.authorizer.trusts(context.topic()) {
             context.reply(Status::Error, refuse("unauthorized", "clients cannot change a state that a script uses").0);
             return Flow::Continue;
         }
-        let (change, id) = match read_change(payload.bytes(), &self.rule, Some(&self.writer)) {
+
+        // The rules for keys are permissions, which a reload must be able to revoke.
+        let rule = StateConfig::of(&settings, context.topic()).unwrap_or(&self.rule);
+        let (change, id) = match read_change(payload.bytes(), rule, Some(&self.writer)) {
             Ok(change) => change,
             Err(problem) => {
                 context.reply(Status::Error, problem.to_payload());

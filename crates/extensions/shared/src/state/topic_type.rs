@@ -4,12 +4,12 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use tickwire_access::topic_names::CUSTOM_STATE_PREFIX;
-use tickwire_config::DEFAULT_STATE;
 use tickwire_market::{Answer, Since};
 use tickwire_pubsub::Topic;
 use tickwire_topics::reading::{GrpcMessage, OpenRequest, Opened, Opening, ReadError, TopicType};
 
 use super::{StateGuard, StateSnapshot, States, protobuf};
+use crate::settings::StateConfig;
 
 #[derive(Debug)]
 pub struct StateTopicType(pub Arc<States>);
@@ -18,8 +18,8 @@ impl TopicType for StateTopicType {
     fn open(&self, OpenRequest { settings, permit, params, .. }: OpenRequest<'_>) -> Opening {
         let name = permit.name();
         // The states of custom code have no channel rule, and nobody else gets a permit for them.
-        let own_tick = || name.starts_with(CUSTOM_STATE_PREFIX).then_some(DEFAULT_STATE.tick);
-        let tick = settings.state_rule(name).map(|rule| rule.tick).or_else(own_tick);
+        let own_tick = || name.starts_with(CUSTOM_STATE_PREFIX).then_some(StateConfig::DEFAULT.tick);
+        let tick = StateConfig::of(settings, name).map(|rule| rule.tick).or_else(own_tick);
         let Some(tick) = tick.filter(|_| !settings.is_closed_to_edge_node(name)) else {
             return Answer::Ready(Err(ReadError::forbidden(name)));
         };

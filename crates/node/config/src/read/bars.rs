@@ -2,11 +2,9 @@
 
 use std::{path::PathBuf, sync::Arc};
 
-use tickwire_market::{
-    BuiltSeries, Delays, Moment,
-    bars::{BarPrice, BarPrices, Interval},
-    calendar::{Calendar, UnknownMarket},
-};
+use tickwire_bars::{BarPrice, BarPrices, BuiltSeries, Interval};
+use tickwire_calendar::{Calendar, UnknownMarket};
+use tickwire_market::{Delays, Moment};
 
 use super::{DAY, Section, market::InstrumentsSetting, secs};
 use crate::{calendar::read_calendar, reader::nearest, sections::BarsSettings};
@@ -26,7 +24,9 @@ pub(super) fn bars(
         Interval::QuarterHour | Interval::Hour | Interval::Day => None,
     });
     let mut prices = prices(s);
-    prices.share_prices_with_copies(delays);
+    if !delays.is_empty() {
+        prices.share_prices_with_copies();
+    }
 
     let mut calendar = calendar(s, instruments);
     // An edge node learns the delays later, from the core cluster.
@@ -99,7 +99,7 @@ fn calendar(s: &Section<'_>, instruments: Option<&InstrumentsSetting>) -> Option
     };
     let mut calendar = calendar.with_markets(&markets).map_err(|error| s.problem("markets", with_hint(error))).ok()?;
     if let Some(InstrumentsSetting { path, file, .. }) = instruments
-        && let Err((line, error)) = calendar.list_instruments(file)
+        && let Err((line, error)) = file.list_in(&mut calendar)
     {
         let advice = "to ignore the column, set market.instrument_columns = { market = \"-\" }";
         s.problem("calendar", format!("{}:{line}: {} ({advice})", path.display(), with_hint(error)));

@@ -3,20 +3,12 @@
 use std::mem::discriminant;
 
 use tickwire_pubsub::Pattern;
-use tickwire_rooms::HISTORY_KEEP;
 
-use super::{
-    DAY,
-    channel::{DOC, Gateways, STATE, default_access},
-    millis, secs,
-};
+use super::channel::{Gateways, default_access};
 use crate::{
-    Access, AnonymousPermissions, ChannelKind, ChannelRule, KeyAccess, KeyConfig, StateConfig, reader::Section,
+    Access, AnonymousPermissions, ChannelKind, ChannelRule, RuleSettings, reader::Section,
     topic_words::is_catch_all_for,
 };
-
-/// The default number of messages that wait for a user who is not connected.
-pub(super) const OFFLINE_MESSAGES: usize = 100;
 
 /// `topics.built_in`: the groups of rules that apply in addition to those of the operator.
 #[derive(Debug, Clone, Copy)]
@@ -70,44 +62,17 @@ fn tickers(anonymous: AnonymousPermissions) -> ChannelRule {
 fn messages(gateways: Gateways) -> impl Iterator<Item = ChannelRule> {
     let is_needed =
         (gateways.has_mqtt || gateways.has_coap || gateways.has_custom_listeners) || gateways.has_edge_messages;
-    let rule = |prefix| {
-        prefix_rule(prefix, ChannelKind::Topic { offline_messages: OFFLINE_MESSAGES }, (Access::Token, Access::Token))
-    };
+    let rule = |prefix| prefix_rule(prefix, ChannelKind::Topic, (Access::Token, Access::Token));
     ["device:", "user:", ""].into_iter().filter(move |_| is_needed).map(rule)
 }
 
 fn prefix_rule(prefix: &str, kind: ChannelKind, (join, write): (Access, Access)) -> ChannelRule {
-    ChannelRule { pattern: Pattern::Prefix(prefix.into()), kind, join, write, presence: false }
-}
-
-/// The topics of the example pages. Everybody may use them, and other rules do not apply to them.
-pub(super) fn example_channels() -> Vec<ChannelRule> {
-    let key = |pattern: &str, write, ttl| KeyConfig {
-        pattern: pattern.parse().expect("a prefix with a `*` at its end is a valid pattern"),
-        write,
-        ends_with_client: true,
-        ttl,
-    };
-    let state = |keys| ChannelKind::State(StateConfig { tick: millis(50), keep: DAY, keys, ..STATE.clone() });
-    let room = ChannelKind::Room {
-        broadcast: vec!["vote".to_owned()],
-        echo: Vec::new(),
-        history: 0,
-        history_keep: HISTORY_KEEP,
-    };
-    let rule = |(topic, kind, write): (&str, ChannelKind, Access)| ChannelRule {
-        pattern: topic.parse().expect("a name is a valid pattern"),
+    ChannelRule {
+        pattern: Pattern::Prefix(prefix.into()),
         kind,
-        join: Access::Anyone,
+        join,
         write,
         presence: false,
-    };
-    let rules = [
-        ("state:example-board", state(vec![key("pointer:*", KeyAccess::Anyone, Some(secs(10)))]), Access::Anyone),
-        ("state:example-game", state(vec![key("player:*", KeyAccess::Owner, None)]), Access::Anyone),
-        ("state:example-poll", state(Vec::new()), Access::Nobody),
-        ("room:example-poll", room, Access::Anyone),
-        ("doc:example-editor", ChannelKind::Doc(DOC), Access::Anyone),
-    ];
-    rules.into_iter().map(rule).collect()
+        settings: RuleSettings::default(),
+    }
 }

@@ -3,7 +3,6 @@
 use std::{
     collections::{BTreeMap, HashSet},
     sync::Arc,
-    time::Duration,
 };
 
 use tickwire_channels::Pattern;
@@ -11,16 +10,13 @@ use tickwire_market::{COPY_PREFIX, TICKER_PREFIX};
 use tickwire_presence::OCCUPANCY_PREFIX;
 use tickwire_rooms::HISTORY_KEEP;
 
-use super::{
-    DAY,
-    built_in::{Groups, OFFLINE_MESSAGES},
-    secs,
-};
+use super::{DAY, built_in::Groups, secs};
 use crate::{
+    RuleSettings,
     layers::TreeNode,
     reader::Section,
-    sections::{Access, AnonymousPermissions, ChannelKind, ChannelRule, DocConfig, KeyAccess, KeyConfig, StateConfig},
-    values::{Setting, Size},
+    sections::{Access, AnonymousPermissions, ChannelKind, ChannelRule},
+    values::Setting,
 };
 
 impl Setting for Pattern {
@@ -147,63 +143,6 @@ fn wider_patterns(pattern: &str) -> impl Iterator<Item = String> {
     (0..=text.len()).filter_map(|end| text.get(..end)).map(|prefix| format!("{prefix}*"))
 }
 
-/// The largest state or document. Nodes send it to each other in one message, which can have 64 MiB.
-const SHARED_BYTES_MAX: usize = 48 << 20;
-
-/// The default settings of states.
-pub const STATE: StateConfig = StateConfig {
-    tick: Duration::ZERO,
-    keep: Duration::MAX,
-    record_bytes: 64 << 10,
-    records: 10_000,
-    bytes: 4 << 20,
-    keys: Vec::new(),
-};
-
-/// The default settings of documents.
-pub(super) const DOC: DocConfig = DocConfig { bytes: 10 << 20, keep: None };
-
-const KEY_ACCESS: [(&str, KeyAccess); 3] =
-    [("anyone", KeyAccess::Anyone), ("owner", KeyAccess::Owner), ("nobody", KeyAccess::Nobody)];
-
-fn state(s: &Section<'_>) -> StateConfig {
-    let bytes = |key, default, low, high| s.between(key, Size(default), Size(low), Size(high)).0;
-    StateConfig {
-        tick: s.between("tick", STATE.tick, Duration::ZERO, secs(60)),
-        keep: keep(s).unwrap_or(STATE.keep),
-        record_bytes: bytes("record_bytes", STATE.record_bytes, 1 << 10, 16 << 20),
-        records: s.between("records", STATE.records, 1, 1_000_000),
-        bytes: bytes("bytes", STATE.bytes, 1 << 10, SHARED_BYTES_MAX),
-        keys: Vec::new(),
-    }
-}
-
-fn doc(s: &Section<'_>) -> DocConfig {
-    let keep = keep(s);
-    DocConfig { bytes: s.between("bytes", Size(DOC.bytes), Size(1 << 10), Size(SHARED_BYTES_MAX)).0, keep }
-}
-
-/// How long a state or document stays without clients and changes. `None` is for ever.
-fn keep(s: &Section<'_>) -> Option<Duration> {
-    let keep = s.between("keep", Duration::ZERO, Duration::ZERO, 3_660 * DAY);
-    (!keep.is_zero()).then_some(keep)
-}
-
-/// Reads the rules for the keys of states.
-fn keys(s: &Section<'_>) -> Vec<KeyConfig> {
-    let key = |s: &Section<'_>| {
-        let pattern = s.option::<Pattern>("pattern");
-        if !s.has("pattern") {
-            s.problem("pattern", "is missing, for example \"player:*\"");
-        }
-        let write = s.choice("write", KeyAccess::Anyone, &KEY_ACCESS);
-        let ends_with_client = s.value("ends_with_client", false);
-        let ttl = s.between("ttl", Duration::ZERO, Duration::ZERO, 366 * DAY);
-        Some(KeyConfig { pattern: pattern?, write, ends_with_client, ttl: (!ttl.is_zero()).then_some(ttl) })
-    };
-    s.sections("keys", key).into_iter().flatten().flatten().collect()
-}
-
 const ACCESS: [(&str, Access); 3] = [("anyone", Access::Anyone), ("token", Access::Token), ("nobody", Access::Nobody)];
 
 fn pattern(s: &Section<'_>) -> Option<Pattern> {
@@ -233,7 +172,14 @@ impl ChannelRule {
     pub fn of_custom_channel(pattern: Pattern) -> Self {
         let kind =
             ChannelKind::Room { broadcast: Vec::new(), echo: Vec::new(), history: 0, history_keep: HISTORY_KEEP };
-        Self { pattern, kind, join: Access::Token, write: Access::Token, presence: false }
+        Self {
+            pattern,
+            kind,
+            join: Access::Token,
+            write: Access::Token,
+            presence: false,
+            settings: RuleSettings::default(),
+        }
     }
 }
 
@@ -267,11 +213,9 @@ fn channel(
             ChannelKind::Occupancy
         }
         Some("room") => room(s),
-        Some("state") => ChannelKind::State(state(s)),
-        Some("doc") => ChannelKind::Doc(doc(s)),
-        Some("topic") => {
-            ChannelKind::Topic { offline_messages: s.between("offline_messages", OFFLINE_MESSAGES, 0, 1_000_000) }
-        }
+        Some("state") => ChannelKind::State,
+        Some("doc") => ChannelKind::Doc,
+        Some("topic") => ChannelKind::Topic,
         Some(built_in @ ("bars" | "stats" | "top" | "movers")) => {
             let cure =
                 "bars:, stats: and top:movers are built in, with the permissions of their ticker; remove this rule";
@@ -295,14 +239,12 @@ fn channel(
             return s.without_kind();
         }
     };
-    let can_send = matches!(
-        kind,
-        ChannelKind::Room { .. } | ChannelKind::State(_) | ChannelKind::Doc(_) | ChannelKind::Topic { .. }
-    );
+    let can_send =
+        matches!(kind, ChannelKind::Room { .. } | ChannelKind::State | ChannelKind::Doc | ChannelKind::Topic);
     let write = if can_send { s.choice("write", write, &ACCESS) } else { Access::Nobody };
     let presence = kind != ChannelKind::Occupancy && s.value("presence", false);
     let mut guard = None;
-    if s.has("logic") && matches!(kind, ChannelKind::Room { .. } | ChannelKind::State(_)) {
+    if s.has("logic") && matches!(kind, ChannelKind::Room { .. } | ChannelKind::State) {
         guard = self::guard(s);
     } else if s.has("logic") {
         s.option::<String>("logic");
@@ -311,12 +253,7 @@ fn channel(
             "only rooms and states can have a guard; the script of auth.logic can protect all other topics",
         );
     }
-    // These tables come last, so that the settings can be printed as a valid file.
-    let kind = match kind {
-        ChannelKind::State(state) => ChannelKind::State(StateConfig { keys: keys(s), ..state }),
-        kind => kind,
-    };
-    Some((ChannelRule { pattern: pattern?, kind, join, write, presence }, guard))
+    Some((ChannelRule { pattern: pattern?, kind, join, write, presence, settings: RuleSettings::of_entry(s) }, guard))
 }
 
 fn room(s: &Section<'_>) -> ChannelKind {

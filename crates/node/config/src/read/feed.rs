@@ -28,7 +28,7 @@ use crate::{
     venues::{LiveSettings, VenueSettings},
 };
 
-const KINDS: &str = "\"replay\", \"binance\", \"websocket\", \"simulated\", \"kafka\", \"nats\", \"rabbitmq\"";
+const KINDS: [&str; 4] = ["replay", "binance", "websocket", "simulated"];
 
 /// The feeds of the core, by the way in which a cluster runs them.
 #[derive(Default)]
@@ -43,6 +43,9 @@ pub(super) struct FeedEntries {
 
 /// Of a feed whose kind an extension reads, only the name is read here.
 pub(super) fn feeds(root: &Section<'_>, field_names: &FieldNames, extensions: &[Extension]) -> FeedEntries {
+    let of_extensions = Vec::from_iter(extensions.iter().flat_map(|extension| extension.feed_kinds).copied());
+    let all_kinds = [&KINDS[..], &of_extensions].concat();
+
     let mut names = HashSet::new();
     let mut feeds = FeedEntries::default();
     let mut venues = Vec::new();
@@ -53,14 +56,14 @@ pub(super) fn feeds(root: &Section<'_>, field_names: &FieldNames, extensions: &[
         let is_venue = kind.as_deref() == Some(WebSocketFeed::KIND);
         let profile = is_venue.then(|| profile(s));
         let name = s.value("name", profile.as_deref().and_then(file_stem).or(kind.clone()).unwrap_or_default());
-        let is_of_extension = |kind| extensions.iter().any(|extension| extension.feed_kinds.contains(&kind));
+        check_kind(s, kind.as_deref(), &all_kinds);
 
         if let Some(profile) = profile {
             let settings = venue(s, name.clone(), profile, field_names);
             let venue = load_venue(s, &settings, &venues, &mut writers);
             feeds.venues.extend(venue.map(|venue| (name.clone(), Arc::new(venue))));
             venues.push(settings);
-        } else if !kind.as_deref().is_some_and(is_of_extension) {
+        } else if !kind.as_deref().is_some_and(|kind| of_extensions.contains(&kind)) {
             feeds.add_local(s, kind, &name, &mut writers)?;
         }
 
@@ -70,6 +73,15 @@ pub(super) fn feeds(root: &Section<'_>, field_names: &FieldNames, extensions: &[
         Some(())
     });
     feeds
+}
+
+fn check_kind(s: &Section<'_>, kind: Option<&str>, known: &[&str]) {
+    let names = || Vec::from_iter(known.iter().map(|name| format!("{name:?}"))).join(", ");
+    match kind {
+        Some(kind) if !known.contains(&kind) => s.problem("kind", format!("{kind:?} is not one of {}", names())),
+        None if !s.has("kind") => s.problem("kind", format!("is missing; set it to one of {}", names())),
+        _ => {}
+    }
 }
 
 impl FeedEntries {
@@ -117,16 +129,7 @@ fn feed(s: &Section<'_>, kind: Option<String>, name: String) -> Option<FeedConfi
             rate: s.between("rate", SimulatedConfig::default().rate, 0.1, 1_000_000.0),
             count: s.between("count", SimulatedConfig::default().count, 1, 100_000),
         }),
-        Some(other) => {
-            s.problem("kind", format!("{other:?} is not one of {KINDS}"));
-            return s.without_kind();
-        }
-        None => {
-            if !s.has("kind") {
-                s.problem("kind", format!("is missing; set it to one of {KINDS}"));
-            }
-            return s.without_kind();
-        }
+        _ => return s.without_kind(),
     };
     Some(FeedConfig { name, kind, restart: RestartPolicy::default() })
 }

@@ -237,6 +237,7 @@ impl Reread {
             (_, config.books_join) = root.section("books", |s| books::books(s, config.auth.anonymous));
             super::set_channel_rules(root, config);
         });
+        config.apply_extensions();
 
         for new in reader.finish().entries.into_iter().filter(|entry| !entry.needs_restart) {
             if let Some(old) = config.entries.iter_mut().find(|old| old.key == new.key) {
@@ -251,7 +252,7 @@ impl Reread {
         for file in files {
             let FileRole::ApiKey(name) = &file.role else { continue };
             let Some(&place) = places.get(name) else { continue };
-            let encoding = if self.config.psk_encodings.hex.contains(name) { "hex" } else { "text" };
+            let encoding = if self.config.psk_encodings.is_hex(name) { "hex" } else { "text" };
             let tree = table([("secret_file", text(file.path.display())), ("psk_encoding", text(encoding))]);
             match self.checked(&tree, |s| auth::key_secret(s).0) {
                 Ok((secret, _)) if secret == old.auth.keys[place].secret => {}

@@ -27,12 +27,15 @@ it("leaves the protocol to the client package", () => {
   expect(Object.entries(files(join(PAGE, "src"))).filter(([, text]) => /from "phoenix"/.test(text))).toEqual([]);
 });
 
-it("has its current build in the repository; `make page` updates it", () => {
+it.each([
+  ["the market", PAGE],
+  ["the examples", join(PAGE, "../../../extensions/shared/page")],
+])("has the current build of %s in the repository; `make page` updates it", (_name, folder) => {
   const fresh = mkdtempSync(join(tmpdir(), "tickwire-page-"));
   try {
     const { NODE_ENV: _, ...env } = process.env;
-    execFileSync("npm", ["run", "--silent", "build"], { cwd: PAGE, env: { ...env, TICKWIRE_PAGE: fresh }, stdio: "pipe" });
-    expect(files(join(PAGE, "dist"))).toEqual(files(fresh));
+    execFileSync("npm", ["run", "--silent", "build"], { cwd: folder, env: { ...env, TICKWIRE_PAGE: fresh }, stdio: "pipe" });
+    expect(files(join(folder, "dist"))).toEqual(files(fresh));
   } finally {
     rmSync(fresh, { recursive: true });
   }

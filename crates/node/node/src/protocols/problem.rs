@@ -187,7 +187,7 @@ impl IntoResponse for HttpProblem {
 }
 
 /// The response for a path without a route.
-pub(crate) async fn not_found(uri: axum::http::Uri) -> HttpProblem {
+pub async fn not_found(uri: axum::http::Uri) -> HttpProblem {
     let detail = format!(
         "No route matches the path {:?}. The public port has the API below /v1 and sockets below their mounts, such as /socket/websocket; \
          the admin port lists its routes at /.",

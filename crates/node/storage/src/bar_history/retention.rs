@@ -4,13 +4,10 @@ mod last_round;
 
 use std::{sync::Arc, time::Duration};
 
-use tickwire_history::{Lifetime, SavedSymbols, Search, expire, keys::PRICES};
-use tickwire_market::{
-    Moment, Symbol,
-    bars::{BarPrice, BarsQuery, Interval},
-};
+use tickwire_bars::{BarPrice, BarsQuery, Interval};
+use tickwire_history::{Lifetime, SavedSymbols, Search, charts::wire::ReadBars, expire, keys::PRICES};
+use tickwire_market::{Moment, Symbol};
 use tickwire_store::StoreError;
-use tickwire_topics::quotes::wire::ReadBars;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
@@ -23,6 +20,9 @@ const ROUNDS_PER_FULL_SEARCH: u64 = 24;
 
 /// So many symbols share their reads and commits.
 const BATCH_SYMBOLS: usize = 64;
+
+/// By then, the node knows the owners of the symbols that have left it, and these have loaded their bars.
+const PAUSE_AFTER_FIRST: Duration = Duration::from_secs(30);
 
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 
@@ -66,7 +66,7 @@ impl BarArchive {
                     Ok(()) => self.note_round().await,
                     Err(error) => tracing::warn!(%error, "old bars could not be removed; trying again later"),
                 }
-                sleep(interval).await;
+                sleep(if round == Round::First { interval.min(PAUSE_AFTER_FIRST) } else { interval }).await;
             }
         };
         cancel.run_until_cancelled(rounds).await;
@@ -142,7 +142,8 @@ impl BarArchive {
         let longest_age = self.ages.iter().flatten().max()?;
         let days = usize::try_from(longest_age.as_secs() / Duration::from_hours(24).as_secs() + 2).ok()?;
 
-        let recent = |query| self.quotes.recent_bars(ReadBars { symbol: symbol.clone(), query, price: Some(price) });
+        let recent =
+            |query| self.quotes.charts.recent_bars(ReadBars { symbol: symbol.clone(), query, price: Some(price) });
         let seconds = recent(newest(Interval::Second, 1)).await.ok()?.prices.bars;
 
         // The days in memory are enough for the short bars, which take most of the space.

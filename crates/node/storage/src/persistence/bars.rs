@@ -5,14 +5,13 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use bytes::Bytes;
 use futures_util::{FutureExt as _, TryStreamExt as _, future::BoxFuture};
 use parking_lot::Mutex;
+use tickwire_bars::{BarPrice, Bars, BarsQuery, SeriesBar, row_keys, traded_until};
 use tickwire_history::{
-    Acquisition, BarChanges, Extent, Host,
+    Acquisition, BarChanges, Extent, Host, SeriesSaves,
+    charts::Stores,
     keys::{full_key, newest_key, newest_prefix, prefix, prefixes_of},
 };
-use tickwire_market::{
-    Moment, Symbol,
-    bars::{BarPrice, Bars, BarsQuery, SeriesBar, UnsavedBars, row_keys, traded_until},
-};
+use tickwire_market::{Moment, Symbol};
 use tickwire_runtime::saved_rows::SavedRows;
 use tickwire_store::{Change, Entry, Store, StoreError};
 
@@ -43,8 +42,7 @@ const FLUSH_POLL: Duration = Duration::from_millis(50);
 pub struct BarRows<B: SeriesBar> {
     bars: Bars<B>,
     acquisition: Arc<Acquisition>,
-    /// The rows for the next save. There are new ones only when these are taken.
-    unsaved: Mutex<Option<UnsavedBars>>,
+    saves: Mutex<SeriesSaves<B>>,
     /// The keys for [`SavedRows::take_unread`].
     unread: Mutex<Vec<Bytes>>,
     flushes: Mutex<Flushes>,
@@ -60,11 +58,8 @@ struct Flushes {
 
 impl<B: SeriesBar> BarRows<B> {
     pub fn new(bars: Bars<B>, acquisition: Arc<Acquisition>) -> Self {
-        Self { bars, acquisition, unsaved: Mutex::default(), unread: Mutex::default(), flushes: Mutex::default() }
-    }
-
-    fn take(&self, extent: Extent) -> UnsavedBars {
-        self.acquisition.take_unsaved(&self.bars, Moment::now().unix_us, extent)
+        let saves = Mutex::new(SeriesSaves::new(bars.clone()));
+        Self { bars, acquisition, saves, unread: Mutex::default(), flushes: Mutex::default() }
     }
 }
 
@@ -117,31 +112,35 @@ impl<B: SeriesBar> SavedRows for BarRows<B> {
     }
 
     fn collect_unsaved(&self) {
-        let mut unsaved = self.unsaved.lock();
-        if unsaved.is_none() {
-            let is_flush = {
-                let mut flushes = self.flushes.lock();
-                flushes.collected = flushes.requested;
-                flushes.collected > flushes.taken
-            };
-            *unsaved = Some(self.take(if is_flush { Extent::All } else { Extent::Due }));
+        let mut saves = self.saves.lock();
+        let mut flushes = self.flushes.lock();
+        if saves.is_idle() {
+            flushes.collected = flushes.requested;
         }
+        let extent = if flushes.collected > flushes.taken { Extent::All } else { Extent::Due };
+        drop(flushes);
+
+        saves.collect(&self.acquisition, Moment::now().unix_us, extent);
     }
 
     fn take_unsaved(&self, is_last: bool) -> Vec<Change> {
-        let copied = self.unsaved.lock().take();
-        let last = is_last.then(|| self.take(Extent::Last));
-
         let mut saved = BarChanges::default();
-        copied.into_iter().chain(last).for_each(|unsaved| saved.add(B::PRICE, unsaved));
+        let is_taken = self.saves.lock().take(&mut saved);
+        if is_last {
+            self.saves.lock().take_last(&self.acquisition, Moment::now().unix_us, &mut saved);
+        }
         self.unread.lock().extend(saved.unread);
 
         // A row that is deleted after a wrong clock is written again by the next call.
-        if saved.changes.iter().all(|change| matches!(change, Change::Put { .. })) {
+        if is_taken && saved.changes.iter().all(|change| matches!(change, Change::Put { .. })) {
             let mut flushes = self.flushes.lock();
             flushes.taken = flushes.collected;
         }
         saved.changes
+    }
+
+    fn confirm_saved(&self, has_all: bool) {
+        self.saves.lock().confirm(has_all);
     }
 
     fn take_unread(&self) -> Vec<Bytes> {
@@ -153,9 +152,7 @@ impl<B: SeriesBar> SavedRows for BarRows<B> {
     }
 
     fn forget(&self, symbol: &Symbol, _: u64) {
-        if let Some(unsaved) = &mut *self.unsaved.lock() {
-            unsaved.forget(symbol);
-        }
+        self.saves.lock().forget(symbol);
     }
 }
 
@@ -182,6 +179,24 @@ impl Host for Persistence {
 
     fn removals_applied(&self) -> BoxFuture<'_, ()> {
         self.saved().boxed()
+    }
+}
+
+impl Stores for Persistence {
+    fn absent_nodes(&self) -> Vec<String> {
+        self.absent_nodes(&self.peers.view()).into_keys().collect()
+    }
+
+    fn nodes_with_losses(&self, from_us: Option<i64>) -> Vec<String> {
+        self.nodes_with_losses(from_us)
+    }
+
+    fn damaged_nodes(&self, from_us: i64) -> Vec<String> {
+        self.damaged_nodes(from_us)
+    }
+
+    fn has_new_damage(&self) -> BoxFuture<'_, bool> {
+        self.has_new_damage().boxed()
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use ::metrics::gauge;
-use tickwire_market::is_overflow_full;
+use tickwire_bars::is_overflow_full;
 use tickwire_runtime::{lifecycle::Check, metrics};
 
 use super::{Persistence, State};

@@ -25,6 +25,7 @@ mod rooms;
 mod second_copies;
 mod start;
 mod status;
+mod trade_log;
 pub mod wire;
 
 use std::{
@@ -61,6 +62,7 @@ use self::{
     directories::Directories,
     pending::{BATCH, PendingChanges, quote_change},
     start::TradeAdmission,
+    trade_log::TradeLog,
 };
 pub use self::{
     bars::BarRows,
@@ -114,6 +116,8 @@ pub struct Persistence {
     register_turn: tokio::sync::Mutex<()>,
     /// Locked from reading stored bars until committing their union with new ones, so that no update is lost.
     union_turn: tokio::sync::Mutex<()>,
+    /// Locked during each commit of trades.
+    trade_log: tokio::sync::Mutex<TradeLog>,
     /// Wakes the task that reads the status, for example when the store may have lost changes.
     status_due: Notify,
     /// Also locked while the rows of another node are saved, so that a retirement cannot begin in between.
@@ -195,6 +199,7 @@ impl Persistence {
         if settings.place.is_some() {
             market.expect_saved();
             market.set_can_save(false);
+            market.log_trades();
         }
 
         let cache = settings.cache.clone().map(QuoteCache::new).map(Arc::new);
@@ -209,6 +214,7 @@ impl Persistence {
             saves: watch::Sender::new(0),
             register_turn: tokio::sync::Mutex::default(),
             union_turn: tokio::sync::Mutex::default(),
+            trade_log: tokio::sync::Mutex::default(),
             status_due: Notify::new(),
             is_retiring: tokio::sync::Mutex::default(),
             began: Instant::now(),
@@ -264,6 +270,7 @@ impl Persistence {
     async fn restore(&self, store: &dyn Store) -> Result<usize, StoreError> {
         let is_shared = self.is_shared();
         let traded = Arc::new(NewestTradeRows::read(store).await?);
+        let logged = Arc::new(self.read_trade_log(store).await?);
         let mut entries = store.scan(QUOTES);
         let (mut next, mut symbols) = (entries.try_next().await?, 0);
         while let Some(chunk) = next {
@@ -273,14 +280,16 @@ impl Persistence {
             }
             let market = self.market.clone();
             let traded = Arc::clone(&traded);
+            let logged = Arc::clone(&logged);
             let values = chunk.into_iter().map(|entry| entry.value);
-            let restore = move || market.restore_traded(values, is_shared, |symbol| traded.until(symbol));
+            let restore = move || market.restore_traded(values, is_shared, &logged, |symbol| traded.until(symbol));
             // The store reads the next values in the meantime.
             let (restored, following) = tokio::join!(tokio::task::spawn_blocking(restore), entries.try_next());
             // A panic counts as one unreadable value.
             counter!(metrics::STORE_UNREADABLE).increment(restored.unwrap_or(1) as u64);
             next = following?;
         }
+        self.market.restore_unsaved(&logged, is_shared);
         if let Some(cache) = &self.cache {
             cache.filled();
         }
@@ -295,6 +304,7 @@ impl Persistence {
         tokio::join!(
             self.save_periodically(&cancel),
             self.watch_store(&cancel),
+            cancel.run_until_cancelled(self.run_trade_log()),
             cancel.run_until_cancelled(self.verify_periodically()),
             cancel.run_until_cancelled(self.read_for_lost_owners())
         );
@@ -391,8 +401,8 @@ impl Persistence {
             self.load().await?;
         }
         let (Some(store), Some(background)) = (self.store.lock().clone(), &self.background) else { return Ok(()) };
-        // This locks the shards for a moment, so it must not happen at a low priority.
-        let unsaved = if is_last { self.market.take_final() } else { self.market.take_unsaved() };
+
+        // The rows come first, so that no saved bar has a trade that the saved value lacks.
         self.hold_back_rows(is_last);
         let collect = || self.rows().iter().for_each(|rows| rows.collect_unsaved());
         // The bars of many symbols take milliseconds, in which another thread must take over the links and requests of this one.
@@ -403,11 +413,13 @@ impl Persistence {
             collect();
         }
 
-        // After a crash, the next owner must know each trade of the saved bars, or it would count a resent one again.
-        self.market.replicate_trades();
+        // This locks the shards for a moment, so it must not happen at a low priority.
+        let unsaved = if is_last { self.market.take_final() } else { self.market.take_unsaved() };
+        // A saved value must not count trades that the log lacks.
+        let logged = self.log_trades(&*store).await.map(drop);
 
         let (this, values_store) = (Arc::clone(self), Arc::clone(&store));
-        let save = async move { this.save_values(&*values_store, unsaved, is_last).await };
+        let save = async move { this.save_values(&*values_store, unsaved, logged, is_last).await };
         let saved = background.run(save).await;
         if saved.transpose()?.unwrap_or(false) {
             // The cause can also be a database that has lost commits, which the status shows.
@@ -433,7 +445,13 @@ impl Persistence {
     }
 
     /// Returns whether this node must reload the store, because other nodes have saved newer values.
-    async fn save_values(&self, store: &dyn Store, unsaved: UnsavedValues, is_last: bool) -> Result<bool, StoreError> {
+    async fn save_values(
+        &self,
+        store: &dyn Store,
+        unsaved: UnsavedValues,
+        logged: Result<(), StoreError>,
+        is_last: bool,
+    ) -> Result<bool, StoreError> {
         let expired = unsaved.expired();
         let changed = unsaved.encode();
         let quotes = {
@@ -452,6 +470,7 @@ impl Persistence {
             state.quotes.batches(now, usize::MAX)
         };
 
+        logged?;
         let was_down = self.state.lock().problem.is_some();
         if was_down && self.is_shared() {
             // The database may have lost changes. The gap in the history must be marked before later bars are saved.
@@ -491,6 +510,15 @@ impl Persistence {
             }
         }
         self.commit(store, gathered).await?;
+        for (index, rows) in self.rows().iter().enumerate() {
+            let (waiting, due) = {
+                let pending = &self.state.lock().rows[index];
+                (pending.len(), pending.due())
+            };
+            if due == 0 {
+                rows.confirm_saved(waiting == 0);
+            }
+        }
         if !is_last {
             self.probe(store).await?;
         }

@@ -1,10 +1,8 @@
 //! Checks the rows of a store without loading them.
 
+use tickwire_bars::{BarPrice, is_bar_row, is_trade_bar_row};
 use tickwire_history::keys::prefix;
-use tickwire_market::{
-    bars::{BarPrice, is_bar_row, is_trade_bar_row},
-    saved_to_json,
-};
+use tickwire_market::saved_to_json;
 use tickwire_store::Entry;
 
 use super::{QUOTES, imported, rooms};

@@ -65,15 +65,21 @@ impl Persistence {
     /// Returns whether all rows were read.
     async fn read_symbols(&self, store: &dyn Store, symbols: &[Symbol]) -> Result<bool, StoreError> {
         let key = |symbol: &Symbol| Bytes::from([QUOTES, symbol.as_str().as_bytes()].concat());
+        // An owner commits to the log until it sees that a node which has started is ready.
+        let mut log = self.read_trade_log(store).await?;
         let mut has_all = true;
         for some in symbols.chunks(READS_MAX) {
             let rows = store.read_keys(some.iter().map(key).collect()).await?;
             has_all &= rows.len() == some.len();
 
             // Only this node reads these rows, so it must pass on the value of a symbol that has a new owner by now.
-            let unreadable = self.market.restore(rows.values().flatten().map(|row| row.value.clone()), false);
+            let read: Vec<_> = some.iter().filter(|symbol| rows.contains_key(&key(symbol))).cloned().collect();
+            let logged = log.take(&read);
+            let values = rows.values().flatten().map(|row| row.value.clone());
+            let unreadable = self.market.restore_traded(values, false, &logged, |_| None);
+            self.market.restore_unsaved(&logged, false);
             counter!(metrics::STORE_UNREADABLE).increment(unreadable as u64);
-            some.iter().filter(|symbol| rows.contains_key(&key(symbol))).for_each(|it| self.market.mark_restored(it));
+            read.iter().for_each(|symbol| self.market.mark_restored(symbol));
         }
         Ok(has_all)
     }

@@ -9,12 +9,12 @@ use std::{
 };
 
 use futures_util::TryStreamExt as _;
+use tickwire_bars::BarPrice;
 use tickwire_cluster::{FolderRecords, FolderRegister};
 use tickwire_history::{
     add_rows, as_archived,
     keys::{prefix, series_of},
 };
-use tickwire_market::bars::BarPrice;
 use tickwire_pubsub::{MemberState, NodeId, Topic};
 use tickwire_runtime::telemetry;
 use tickwire_store::{Entry, StoreError};

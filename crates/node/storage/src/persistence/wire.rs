@@ -9,7 +9,6 @@ use tickwire_pubsub::{
     requests::{Request, write_message},
 };
 use tickwire_store::{Entry, StoreStamp};
-use tickwire_topics::quotes::wire::{ReadBars, bars_request, read_bars_request};
 
 /// Asks for an answer as soon as all earlier changes are in the node's store.
 #[derive(Debug)]
@@ -17,10 +16,6 @@ pub struct AwaitSaved {
     /// Whether that includes the bars that are not due to be saved yet.
     pub(super) flush: bool,
 }
-
-/// Reads the rows with the bars of a symbol that the node has in its own store. The answer is `None` if the store does not work.
-#[derive(Debug)]
-pub struct ReadBarRows(pub ReadBars);
 
 impl Request for AwaitSaved {
     type Answer = ();
@@ -43,33 +38,6 @@ impl Request for AwaitSaved {
 
     fn decode_answer(_: Bytes) -> Option<Self::Answer> {
         Some(())
-    }
-}
-
-impl Request for ReadBarRows {
-    type Answer = Option<Vec<Bytes>>;
-    const NUMBER: u32 = 13;
-    const ANSWER_NUMBER: u32 = 12;
-
-    fn lane(&self) -> Lane {
-        Lane::Bulk
-    }
-
-    fn encode(&self, body: &mut BytesMut) {
-        write_message(&bars_request(&self.0), body);
-    }
-
-    fn decode(body: Bytes) -> Option<Self> {
-        read_bars_request(pb::ServerBarsRequest::decode(body).ok()?).map(Self)
-    }
-
-    fn encode_answer(answer: &Self::Answer, body: &mut BytesMut) {
-        write_message(&pb::ServerBarRows { failed: answer.is_none(), rows: answer.clone().unwrap_or_default() }, body);
-    }
-
-    fn decode_answer(body: Bytes) -> Option<Self::Answer> {
-        let pb::ServerBarRows { rows, failed } = pb::ServerBarRows::decode(body).ok()?;
-        Some((!failed).then_some(rows))
     }
 }
 

@@ -2,7 +2,8 @@
 
 use std::cmp::Reverse;
 
-use tickwire_market::{Symbol, bars::TradeBar};
+use tickwire_bars::TradeBar;
+use tickwire_market::Symbol;
 
 /// How many symbols are listed.
 pub(super) const ACTIVE: usize = 10;
@@ -25,10 +26,8 @@ pub(super) fn most_active(mut symbols: Active, limit: usize) -> Active {
 
 #[cfg(test)]
 mod tests {
-    use tickwire_market::{
-        Decimal,
-        bars::{Amount, Bar},
-    };
+    use tickwire_bars::{Amount, Bar};
+    use tickwire_market::Decimal;
 
     use super::*;
 

@@ -1,4 +1,4 @@
-//! The bars of a delayed copy for its topics. They are [completed from its original](Quotes::read_with_original) for
+//! The bars of a delayed copy for its topics. They are [completed from its original](tickwire_history::charts::Charts::read_with_original) for
 //! each new subscriber, and for later reads only while the copy's own ones have a gap.
 
 use std::{
@@ -7,16 +7,14 @@ use std::{
 };
 
 use futures_util::future::BoxFuture;
-use tickwire_market::{
-    Moment, Symbol,
-    bars::{AnyBar, Bar, BarPrice, BarsQuery, Interval, SeriesAnswer},
-};
+use tickwire_bars::{AnyBar, Bar, BarPrice, BarsQuery, Interval, SeriesAnswer};
+use tickwire_market::{Moment, Symbol};
 use tickwire_pubsub::{RequestError, requests::CallError};
 
 use super::source::{DerivedAnswer, DerivedQuery, DerivedSource};
 #[cfg(doc)]
 use crate::quotes::Quotes;
-use crate::quotes::{BarHistory, OwnBars, series_of, wire::ReadBars};
+use tickwire_history::charts::{BarHistory, OwnBars, series_of, wire::ReadBars};
 
 /// Each node reads a topic four times a second, and a daily bar keeps its gap all day. So a result is continued with
 /// the copy's own ticks for this long.
@@ -108,11 +106,11 @@ impl DerivedSource {
     }
 
     async fn complete(&self, request: &ReadBars, own: Vec<AnyBar>) -> Result<(BarPrice, Vec<AnyBar>), CallError> {
-        let BarHistory { price, bars, .. } = self.quotes.read_with_original(self, request.clone()).await?;
+        let BarHistory { price, bars, .. } = self.quotes.charts.read_with_original(self, request.clone()).await?;
         let shown: Vec<_> = bars.iter_any().collect();
 
         // A tick that has arrived in the meantime may be in the result, and must not be added to it again.
-        let after = self.quotes.own_bars(request, i64::MAX);
+        let after = self.quotes.charts.own_bars(request, i64::MAX);
         if request.query.from.is_some() && after.price() == price && bars_from(&after, request.query) == own {
             self.completed_bars.lock().keep(
                 request,
@@ -132,9 +130,11 @@ impl OwnBars for DerivedSource {
             let answer = match self.quotes.market.owner_elsewhere(&request.symbol) {
                 Some(_) if self.quotes.market.is_copy(&request.symbol) => None,
                 Some(owner) => self.ask_derived(&owner, vec![DerivedQuery::Bars(request)]).await.pop().flatten(),
-                None => {
-                    self.quotes.has_own_bars(&request.symbol).then(|| self.own_bars(&request, Moment::now().unix_us))
-                }
+                None => self
+                    .quotes
+                    .charts
+                    .has_own_bars(&request.symbol)
+                    .then(|| self.own_bars(&request, Moment::now().unix_us)),
             };
 
             let Some(DerivedAnswer::Bars { read, .. }) = answer else { return Err(RequestError::Timeout.into()) };

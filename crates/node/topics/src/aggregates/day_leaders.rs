@@ -3,7 +3,8 @@
 use std::cmp::Reverse;
 
 use hashbrown::HashSet;
-use tickwire_market::{Symbol, TradingDay, bars::TradeBar};
+use tickwire_bars::TradeBar;
+use tickwire_market::{Symbol, TradingDay};
 
 use super::{
     active::{Active, most_active},

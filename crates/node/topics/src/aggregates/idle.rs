@@ -10,7 +10,7 @@ use std::{
     task::{Wake, Waker},
 };
 
-use tickwire_market::bars::Interval;
+use tickwire_bars::Interval;
 
 use crate::{quotes::SymbolStatistics, rows::Follow};
 

@@ -11,7 +11,6 @@
 mod active;
 mod copy_bars;
 mod day_leaders;
-mod edge;
 mod idle;
 mod movers;
 mod name;
@@ -34,11 +33,10 @@ use tickwire_pubsub::{EpochClock, NodeId, PubSub, ticks_every};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-pub(crate) use self::source::DerivedAnswer;
 use self::subscriptions::{Read, Subscriptions, TICK};
 pub use self::{
     name::DerivedTopic,
-    source::{AbsentNodes, DerivedSource},
+    source::{AbsentNodes, DerivedAnswer, DerivedQuery, DerivedSource, Ranking},
     topic_type::DerivedTopicType,
 };
 use super::rows::Rows;

@@ -1,11 +1,9 @@
 //! The names of derived topics.
 
 use tickwire_access::{settings::Precedence, topic_names::OF_COPIES};
+use tickwire_bars::{BarPrice, Interval, IntervalError};
 use tickwire_channels::Pattern;
-use tickwire_market::{
-    Symbol, SymbolError,
-    bars::{BarPrice, Interval, IntervalError},
-};
+use tickwire_market::{Symbol, SymbolError};
 
 const BARS_PREFIX: &str = "bars:";
 const STATISTICS_PREFIX: &str = "stats:";

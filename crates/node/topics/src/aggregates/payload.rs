@@ -3,11 +3,8 @@
 use std::fmt::Write as _;
 
 use serde_json::{Value, json};
-use tickwire_market::{
-    SessionState, Symbol, TradingDay,
-    bars::{AnyBar, Bar, BarPrice, Interval, TradeBar, TradeTotals},
-    statistics::Statistics,
-};
+use tickwire_bars::{AnyBar, Bar, BarPrice, Interval, TradeBar, TradeTotals};
+use tickwire_market::{SessionState, Symbol, TradingDay, statistics::Statistics};
 
 use super::{active::ACTIVE, day_leaders::DayLeaders, movers::Movers, source::StaleSymbols};
 use crate::quotes::SymbolStatistics;

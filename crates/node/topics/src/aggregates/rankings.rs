@@ -11,12 +11,8 @@ use std::{
 use hashbrown::{HashMap, HashSet};
 use parking_lot::Mutex;
 use tickwire_access::settings::{ActiveSettings, SettingsHandle};
-use tickwire_market::{
-    Moment, Symbol, TradingDay, UpdateTap as _,
-    bars::{Interval, TradeBar},
-    is_discoverable,
-    statistics::Statistics,
-};
+use tickwire_bars::{Interval, TradeBar};
+use tickwire_market::{Moment, Symbol, TradingDay, UpdateTap as _, is_discoverable, statistics::Statistics};
 use tokio::sync::{Notify, watch};
 
 use super::{
@@ -149,7 +145,9 @@ impl Rankings {
                 let period = Interval::FiveMinutes.micros();
                 table = Table { scores: HashMap::new(), expires_us: (now_us.div_euclid(period) + 1) * period };
                 // The market does not list a symbol that has only imported bars.
-                symbols.extend(self.quotes.market.owned_symbols().into_iter().chain(self.quotes.imported.symbols()));
+                symbols.extend(
+                    self.quotes.market.owned_symbols().into_iter().chain(self.quotes.charts.imported.symbols()),
+                );
             }
             if is_expired || !symbols.is_empty() {
                 tokio::join!(self.quotes.bars.caught_up(), self.quotes.trade_bars.caught_up());

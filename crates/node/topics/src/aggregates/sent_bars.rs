@@ -1,8 +1,7 @@
 //! The newest bars of a topic as its subscribers know them. Pure.
 
-use tickwire_market::bars::{AnyBar, BarPrice, Interval};
-
-use crate::quotes::LastImport;
+use tickwire_bars::{AnyBar, BarPrice, Interval};
+use tickwire_history::charts::LastImport;
 
 /// How many bars are kept. A client that joins reads older bars from their owner, which takes less time than this many
 /// bars of a second.
@@ -151,7 +150,8 @@ mod tests {
     use std::collections::BTreeMap;
 
     use proptest::prelude::*;
-    use tickwire_market::{Decimal, bars::Bar};
+    use tickwire_bars::Bar;
+    use tickwire_market::Decimal;
 
     use super::*;
 

@@ -9,12 +9,10 @@ use std::{
 use ::metrics::counter;
 use futures_util::future::{BoxFuture, join, join_all};
 use parking_lot::Mutex;
-use tickwire_access::settings::SettingsHandle;
-use tickwire_market::{
-    Answer, Moment, State, Symbol,
-    bars::{BarPrice, SeriesAnswer},
-    statistics::Statistics,
-};
+use tickwire_access::settings::{ActiveSettings, SettingsHandle};
+use tickwire_bars::{BarPrice, SeriesAnswer};
+use tickwire_history::charts::{LastImport, wire::ReadBars};
+use tickwire_market::{Answer, Moment, State, Symbol, statistics::Statistics};
 use tickwire_pubsub::{
     NodeId, RequestError,
     requests::{CallError, Handlers},
@@ -25,12 +23,11 @@ use super::{
     active::{Active, most_active},
     copy_bars::CompletedBars,
     day_leaders::DayLeaders,
-    edge::LastAnswers,
     movers::Movers,
     rankings::Rankings,
     wire::ReadDerived,
 };
-use crate::quotes::{LastImport, Quotes, SymbolStatistics, wire::ReadBars};
+use crate::quotes::{Quotes, SymbolStatistics};
 
 /// How long a node may take to answer.
 const DEADLINE: Duration = Duration::from_secs(2);
@@ -50,7 +47,7 @@ const REVISED_US: i64 = 5_000_000;
 
 /// Something that the owner of a symbol computes from its quotes.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum DerivedQuery {
+pub enum DerivedQuery {
     Bars(ReadBars),
     Statistics(Symbol),
     /// The symbols with the largest rise and fall, this many of each.
@@ -63,13 +60,13 @@ pub(crate) enum DerivedQuery {
 
 /// The length of a ranking, and whether it has the delayed copies instead of the live symbols.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Ranking {
-    pub(super) limit: usize,
-    pub(super) of_copies: bool,
+pub struct Ranking {
+    pub limit: usize,
+    pub of_copies: bool,
 }
 
 impl DerivedQuery {
-    pub(super) fn ranks_copies(&self) -> bool {
+    pub fn ranks_copies(&self) -> bool {
         matches!(self, Self::Movers(ranking) | Self::Active(ranking) | Self::DayLeaders(ranking) if ranking.of_copies)
     }
 }
@@ -96,7 +93,7 @@ pub(crate) type StaleSymbols = BTreeSet<Symbol>;
 
 impl DerivedAnswer {
     /// Marks the symbols of a ranking that are stale.
-    pub(super) fn with_stale(mut self, is_stale: impl Fn(&Symbol) -> bool) -> Self {
+    pub fn with_stale(mut self, is_stale: impl Fn(&Symbol) -> bool) -> Self {
         fn among<T>(list: &[(Symbol, T)], is_stale: impl Fn(&Symbol) -> bool) -> StaleSymbols {
             list.iter().map(|(symbol, _)| symbol.clone()).filter(is_stale).collect()
         }
@@ -109,8 +106,20 @@ impl DerivedAnswer {
         self
     }
 
+    /// Removes the symbols from a ranking that its readers may not see by the rules of this node.
+    fn readable(mut self, settings: &ActiveSettings, of_copies: bool) -> Self {
+        let is_shown = |symbol: &Symbol| settings.is_for_readers_of_all(symbol, of_copies);
+        match &mut self {
+            Self::Movers(movers, _) => movers.retain(|(symbol, _)| is_shown(symbol)),
+            Self::Active(active, _) => active.retain(|(symbol, _)| is_shown(symbol)),
+            Self::DayLeaders(leaders, _) => leaders.symbols.retain(|(symbol, _)| is_shown(symbol)),
+            Self::Elsewhere | Self::Bars { .. } | Self::Statistics(_) => {}
+        }
+        self
+    }
+
     /// Bars from a source that cannot say whether the last one is complete.
-    pub(super) fn open_bars(read: SeriesAnswer) -> Self {
+    pub fn open_bars(read: SeriesAnswer) -> Self {
         Self::Bars { read, is_over: false, import: None }
     }
 }
@@ -120,7 +129,6 @@ impl DerivedAnswer {
 pub struct DerivedSource {
     pub(super) quotes: Arc<Quotes>,
     settings: SettingsHandle,
-    pub(super) last_answers: Mutex<LastAnswers>,
     pub(super) completed_bars: Mutex<CompletedBars>,
     pub(super) absent_nodes: AbsentNodes,
     pub rankings: Rankings,
@@ -146,7 +154,6 @@ impl DerivedSource {
             rankings: Rankings::new(Arc::clone(&quotes), settings.clone()),
             quotes,
             settings,
-            last_answers: Mutex::default(),
             completed_bars: Mutex::default(),
             absent_nodes,
             stale_at: Mutex::default(),
@@ -163,7 +170,7 @@ impl DerivedSource {
     }
 
     /// Reads values from their owners, with one request for each owner. Each result has a part of the answers.
-    pub(crate) fn read_derived<R: Send + 'static>(
+    pub fn read_derived<R: Send + 'static>(
         self: &Arc<Self>,
         reads: Vec<R>,
         query: fn(&R) -> &DerivedQuery,
@@ -238,7 +245,7 @@ impl DerivedSource {
 
     /// The day of a symbol follows an import a moment after its bars.
     fn has_statistics(&self, symbol: &Symbol) -> bool {
-        self.quotes.has_own_bars(symbol) && !self.quotes.market.due_summaries().contains(symbol)
+        self.quotes.charts.has_own_bars(symbol) && !self.quotes.market.due_summaries().contains(symbol)
     }
 
     /// Answers for the symbols that this node owns.
@@ -249,13 +256,13 @@ impl DerivedSource {
         for query in queries {
             let answer = match query {
                 DerivedQuery::Bars(bars)
-                    if self.quotes.market.is_copy(&bars.symbol) && self.quotes.has_own_bars(&bars.symbol) =>
+                    if self.quotes.market.is_copy(&bars.symbol) && self.quotes.charts.has_own_bars(&bars.symbol) =>
                 {
                     let index = answers.len();
                     copy_reads.push(async move { (index, self.bars_of_copy(bars).await) });
                     DerivedAnswer::Elsewhere
                 }
-                DerivedQuery::Bars(bars) if self.quotes.has_own_bars(&bars.symbol) => self.own_bars(&bars, now),
+                DerivedQuery::Bars(bars) if self.quotes.charts.has_own_bars(&bars.symbol) => self.own_bars(&bars, now),
                 DerivedQuery::Statistics(symbol) if self.has_statistics(&symbol) => {
                     DerivedAnswer::Statistics(self.quotes.own_statistics(&symbol, now))
                 }
@@ -284,9 +291,9 @@ impl DerivedSource {
 
     pub(super) fn own_bars(&self, bars: &ReadBars, now_us: i64) -> DerivedAnswer {
         // The bars must not be older than the import that the answer names.
-        let last_import = |price| (price, self.quotes.last_import(&bars.symbol, price));
+        let last_import = |price| (price, self.quotes.charts.last_import(&bars.symbol, price));
         let imports = [BarPrice::Mid, BarPrice::Trade].map(last_import);
-        let read = self.quotes.own_bars(bars, now_us - REVISED_US);
+        let read = self.quotes.charts.own_bars(bars, now_us - REVISED_US);
 
         let last = read.prices.bars.last();
         let is_over =
@@ -326,18 +333,14 @@ impl DerivedSource {
     }
 
     async fn send_request(&self, owner: &NodeId, request: &ReadDerived) -> Vec<Option<DerivedAnswer>> {
-        let count = request.0.len();
-        let answers = self.quotes.peers.ask(owner, request, DEADLINE).await;
-        if self.quotes.market.upstream().is_some() {
+        if let Some(upstream) = &self.quotes.upstream {
+            let answers = upstream.derived(request).await.into_iter().zip(&request.0);
             let settings = self.settings.load();
-            let mut answers = answers.unwrap_or_default().into_iter();
-            return request
-                .0
-                .iter()
-                .map(|query| Some(self.or_last(query, answers.next())?.readable(&settings, query.ranks_copies())))
-                .collect();
+            return answers.map(|(answer, query)| Some(answer?.readable(&settings, query.ranks_copies()))).collect();
         }
-        let error = match answers {
+
+        let count = request.0.len();
+        let error = match self.quotes.peers.ask(owner, request, DEADLINE).await {
             Ok(answers) if answers.len() == count => return answers.into_iter().map(Some).collect(),
             Ok(_) => CallError::Request(RequestError::Timeout),
             Err(error) => error,

@@ -9,12 +9,11 @@ use std::{
 
 use bytes::Bytes;
 use hashbrown::{HashMap, hash_map::Entry as Place};
-use tickwire_market::{
-    Symbol,
-    bars::{BarPrice, BarsQuery, SeriesAnswer},
-};
+use tickwire_bars::{BarPrice, BarsQuery, SeriesAnswer};
+use tickwire_history::charts::wire::ReadBars;
+use tickwire_market::Symbol;
 use tickwire_pubsub::{Broadcast, Epoch, Payload, Role, Stamp, Topic};
-use tickwire_runtime::{metrics, metrics::Counted};
+use tickwire_runtime::metrics::{self, Counted};
 use tokio::sync::oneshot;
 
 use super::{
@@ -26,10 +25,7 @@ use super::{
     sent_bars::{BarChange, SentBars},
     source::{DerivedAnswer, DerivedQuery, Ranking},
 };
-use crate::{
-    quotes::{SymbolStatistics, wire::ReadBars},
-    rows::Follow,
-};
+use crate::{quotes::SymbolStatistics, rows::Follow};
 
 /// How often bars are read. Statistics and movers are read with every [`SLOW`]th tick.
 pub(super) const TICK: Duration = Duration::from_millis(250);

@@ -2,9 +2,13 @@
 
 use bytes::{Bytes, BytesMut};
 use prost::Message as _;
+use tickwire_bars::{TradeBar, decode_series_answer as decode_bars, encode_series_answer as encode_bars};
+use tickwire_history::charts::{
+    LastImport,
+    wire::{bars_request, read_bars_request},
+};
 use tickwire_market::{
     Symbol, TradingDay,
-    bars::{TradeBar, decode_series_answer as decode_bars, encode_series_answer as encode_bars},
     statistics::{
         Statistics, decode_active_statistics, decode_statistics, decode_traded, encode_active_statistics,
         encode_statistics, encode_traded,
@@ -21,13 +25,13 @@ use super::{
     source::{DerivedAnswer, DerivedQuery, QUERIES_MAX, Ranking},
 };
 use crate::quotes::{
-    LastImport, SymbolStatistics,
-    wire::{bars_request, day_from_wire, day_to_wire, days_from_wire, days_to_wire, read_bars_request},
+    SymbolStatistics,
+    wire::{day_from_wire, day_to_wire, days_from_wire, days_to_wire},
 };
 
 /// Reads what derived topics need. The answers are in the order of the queries.
 #[derive(Debug)]
-pub struct ReadDerived(pub(super) Vec<DerivedQuery>);
+pub struct ReadDerived(pub Vec<DerivedQuery>);
 
 impl Request for ReadDerived {
     type Answer = Vec<DerivedAnswer>;

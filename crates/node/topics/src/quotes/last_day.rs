@@ -2,10 +2,9 @@
 
 use std::sync::Arc;
 
+use tickwire_bars::{Activity, TradeBar};
 use tickwire_market::{
-    Halt, NamedFields, SessionState, Symbol, SymbolSummary, TradingDay, TradingDays,
-    bars::TradeBar,
-    statistics::{Activity, Statistics},
+    Halt, NamedFields, SessionState, Symbol, SymbolSummary, TradingDay, TradingDays, statistics::Statistics,
 };
 
 use super::Quotes;
@@ -47,12 +46,6 @@ impl SymbolStatistics {
 }
 
 impl Quotes {
-    /// Whether the earlier bars of a symbol are here. Until a new owner has the imported ones too, it would show the
-    /// prices from before a repair.
-    pub fn has_own_bars(&self, symbol: &Symbol) -> bool {
-        self.acquisition.answers_for(symbol) && self.imported.is_loaded(symbol)
-    }
-
     /// `None` if another node owns the symbol.
     pub(crate) fn own_summary(&self, symbol: &Symbol) -> Option<OwnSummary> {
         let settings = self.settings.get()?.load();
@@ -63,15 +56,15 @@ impl Quotes {
             None if self.market.owner_elsewhere(symbol).is_some() => return None,
             // It can have imported bars.
             None => SymbolSummary {
-                is_pending: !self.has_own_bars(symbol),
+                is_pending: !self.charts.has_own_bars(symbol),
                 days: self.market.days_from_bars(symbol, splits, &self.bars, &self.trade_bars),
                 ..SymbolSummary::default()
             },
         };
 
         let is_doubtful = summary.is_recovered && self.acquisition.may_be_outdated(symbol);
-        let days = summary.days.mid.iter_mut().chain(&mut summary.days.traded);
-        days.for_each(|day| day.daily.bar.gap |= is_doubtful);
+        let traded = if summary.has_kept_trades { None } else { summary.days.traded.as_mut() };
+        summary.days.mid.iter_mut().chain(traded).for_each(|day| day.daily.bar.gap |= is_doubtful);
         Some(OwnSummary { summary, is_doubtful })
     }
 

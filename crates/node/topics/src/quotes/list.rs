@@ -1,17 +1,14 @@
 //! Lists the latest quotes of all nodes.
 
-use std::{collections::BTreeSet, sync::Arc, time::Instant};
+use std::{collections::BTreeSet, time::Instant};
 
 use tickwire_market::{Latest, Moment};
 use tickwire_pubsub::{MemberState, NodeId, requests::NodeAnswer};
 
-use super::{DEADLINE, MayRead, Quotes, RETRY_PAUSE, SymbolStatistics, wire::ListQuotes};
+use super::{DEADLINE, Quotes, RETRY_PAUSE, SymbolStatistics, wire::ListQuotes};
 
 /// The smallest number of quotes to request from a node, about 10 KiB.
 const PER_NODE_MIN: usize = 32;
-
-/// The smallest page from which the quotes for an edge node are picked.
-const EDGE_PAGE_MIN: usize = 250;
 
 /// The latest quote of a symbol, with its last 24 hours.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -64,27 +61,6 @@ impl Quotes {
             self.sessions.renew(&mut quote.statistics.session, &quote.latest.symbol, now);
         }
         page
-    }
-
-    /// The quotes of all nodes that an edge node may read. It takes a short list for the last one, so this reads
-    /// pages until the list is full.
-    pub(super) async fn list_for_edge_node(
-        self: Arc<Self>,
-        mut after: Option<String>,
-        limit: usize,
-        may_read: MayRead,
-    ) -> Vec<LatestWithStatistics> {
-        let (mut quotes, mut missing) = (Vec::new(), BTreeSet::new());
-        while quotes.len() < limit {
-            let page = self.list(after, limit.max(EDGE_PAGE_MIN), &mut missing).await;
-            after = page.quotes.last().filter(|_| !page.is_last).map(|quote| quote.latest.symbol.to_string());
-            quotes.extend(page.quotes.into_iter().filter(|quote| may_read(&quote.latest.symbol.ticker_topic())));
-            if after.is_none() {
-                break;
-            }
-        }
-        quotes.truncate(limit);
-        quotes
     }
 
     /// Asks the other nodes, and asks again if one of them left in between: it may have moved its symbols to a node

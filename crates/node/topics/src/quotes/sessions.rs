@@ -5,12 +5,9 @@ use std::sync::Arc;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 use serde::Deserialize;
-use tickwire_market::{
-    Answer, Delays, Instrument, SessionState, Symbol,
-    bars::Interval,
-    calendar::{Calendar, MarketHours, Period},
-    end_of_bar,
-};
+use tickwire_bars::Interval;
+use tickwire_calendar::{Calendar, MarketHours, Period};
+use tickwire_market::{Answer, Delays, Instrument, SessionState, Symbol, end_of_bar};
 
 use super::Quotes;
 

@@ -1,17 +1,14 @@
-//! The requests for quotes and bars, in protobuf. Large answers use the bulk lane, so that they do not delay interest
+//! The requests for quotes, in protobuf. Large answers use the bulk lane, so that they do not delay interest
 //! and claims.
 
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use prost::Message as _;
+use tickwire_bars::{Amount, decode_series_answer as decode_bars, encode_series_answer as encode_bars};
+use tickwire_history::charts::series_of;
 use tickwire_market::{
-    Decimal, Latest, NamedFields, SessionState, State, Status, Symbol, TradingDay, TradingDays,
-    bars::{
-        Amount, BarPrice, BarsQuery, SeriesAnswer, decode_series_answer as decode_bars,
-        encode_series_answer as encode_bars,
-    },
-    halt_from_wire,
+    Decimal, Latest, NamedFields, SessionState, State, Status, Symbol, TradingDay, TradingDays, halt_from_wire,
     statistics::{decode_statistics, decode_traded, encode_statistics, encode_traded},
 };
 use tickwire_proto::mesh::v1 as pb;
@@ -25,7 +22,6 @@ use super::{
     SymbolStatistics,
     list::LatestWithStatistics,
     refresh::{Refreshed, StreamPosition},
-    series_of,
 };
 
 /// Reads a symbol again from its owner.
@@ -35,21 +31,9 @@ pub struct Refresh(pub(super) Symbol);
 /// Reads the latest quotes of the node's symbols, sorted by name, after this name.
 #[derive(Debug)]
 pub struct ListQuotes {
-    pub(super) after: Option<String>,
-    pub(super) limit: usize,
+    pub after: Option<String>,
+    pub limit: usize,
 }
-
-/// Reads the bars of a symbol from its owner. The answer is `None` if another node owns the symbol.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ReadBars {
-    pub symbol: Symbol,
-    pub query: BarsQuery,
-    /// `None`: the mid price, or trades if the symbol has only bars of these.
-    pub price: Option<BarPrice>,
-}
-
-/// Follows the interval in a request for bars of trades.
-const OF_TRADES: &str = ":trade";
 
 impl Request for Refresh {
     type Answer = Refreshed;
@@ -109,56 +93,6 @@ impl Request for ListQuotes {
     fn decode_answer(body: Bytes) -> Option<Self::Answer> {
         pb::ServerQuotes::decode(body).ok()?.quotes.into_iter().map(latest_from_wire).collect()
     }
-}
-
-impl Request for ReadBars {
-    type Answer = Option<SeriesAnswer>;
-    const NUMBER: u32 = 10;
-    const ANSWER_NUMBER: u32 = 10;
-
-    fn lane(&self) -> Lane {
-        Lane::Bulk
-    }
-
-    fn encode(&self, body: &mut BytesMut) {
-        write_message(&bars_request(self), body);
-    }
-
-    fn decode(body: Bytes) -> Option<Self> {
-        read_bars_request(pb::ServerBarsRequest::decode(body).ok()?)
-    }
-
-    fn encode_answer(answer: &Self::Answer, body: &mut BytesMut) {
-        let bars = answer.as_ref().map(encode_bars).unwrap_or_default();
-        write_message(&pb::ServerBars { elsewhere: answer.is_none(), bars }, body);
-    }
-
-    fn decode_answer(body: Bytes) -> Option<Self::Answer> {
-        let pb::ServerBars { elsewhere, bars } = pb::ServerBars::decode(body).ok()?;
-        Some(if elsewhere { None } else { Some(decode_bars(bars).ok()?) })
-    }
-}
-
-pub fn bars_request(request: &ReadBars) -> pb::ServerBarsRequest {
-    let BarsQuery { interval, from, to, limit } = request.query;
-    pb::ServerBarsRequest {
-        symbol: request.symbol.as_str().to_owned(),
-        interval: [interval.name(), if request.price == Some(BarPrice::Trade) { OF_TRADES } else { "" }].concat(),
-        from,
-        to,
-        limit: u32::try_from(limit).unwrap_or(u32::MAX),
-        or_trades: request.price.is_none(),
-    }
-}
-
-pub fn read_bars_request(request: pb::ServerBarsRequest) -> Option<ReadBars> {
-    let pb::ServerBarsRequest { symbol, interval, from, to, limit, or_trades } = request;
-    let (interval, price) = match interval.strip_suffix(OF_TRADES) {
-        Some(interval) => (interval, Some(BarPrice::Trade)),
-        None => (interval.as_str(), (!or_trades).then_some(BarPrice::Mid)),
-    };
-    let query = BarsQuery { interval: interval.parse().ok()?, from, to, limit: limit as usize };
-    Some(ReadBars { symbol: Symbol::new(&symbol).ok()?, query, price })
 }
 
 fn latest_to_wire(LatestWithStatistics { latest, statistics }: &LatestWithStatistics) -> pb::server_quotes::Latest {

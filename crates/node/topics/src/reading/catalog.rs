@@ -198,11 +198,11 @@ impl Catalog {
         match route {
             Route::Channel(index) => match settings.channels[index].rule.kind {
                 ChannelKind::Ticker => Some(tickers),
-                ChannelKind::State(_) => Some(states),
+                ChannelKind::State => Some(states),
                 ChannelKind::Room { .. } => Some(rooms),
                 ChannelKind::Occupancy => Some(occupancy),
-                ChannelKind::Topic { .. } => Some(messages),
-                ChannelKind::Doc(_) => None,
+                ChannelKind::Topic => Some(messages),
+                ChannelKind::Doc => None,
             },
             Route::TopicType(index) => Some(&self.named[index]),
             Route::CoreRoom(_) => Some(rooms),

@@ -25,6 +25,7 @@ use tokio::sync::Notify;
 
 use self::link::Link;
 pub(crate) use self::row::Row;
+pub use self::session::MayRead;
 use super::quotes::Quotes;
 
 /// Clients can watch symbols that do not exist yet. A node follows this many symbols more than the market can have.

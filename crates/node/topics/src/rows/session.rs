@@ -20,7 +20,9 @@ use super::{
     Follow, Reading, Rows, UNQUOTED_MAX,
     wire::{ChangedRows, FollowRows},
 };
-use crate::quotes::MayRead;
+
+/// Whether a follower, such as an edge node, may read a ticker, by its topic.
+pub type MayRead = Arc<dyn Fn(&str) -> bool + Send + Sync>;
 
 /// How long a request waits for a change. The follower learns from each answer that its rows are still current.
 const WAIT: Duration = Duration::from_secs(1);
@@ -92,8 +94,8 @@ impl Rows {
         handlers.on_view_changed(move |_| rows.view_changed.notify_one());
     }
 
-    /// Answers an edge node, for the whole cluster.
-    pub fn serve_edge_node(self: &Arc<Self>, may_read: MayRead, handlers: &mut Handlers) {
+    /// Answers a follower that may read only some tickers, with the rows of all nodes.
+    pub fn serve_restricted(self: &Arc<Self>, may_read: MayRead, handlers: &mut Handlers) {
         self.serve(Some(may_read), handlers);
     }
 

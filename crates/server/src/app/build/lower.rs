@@ -5,23 +5,20 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-use parking_lot::Mutex;
 use tickwire_access::{
     admission::ConnectionLimiter,
     authorizer::Authorizer,
     sessions::UserSessions,
-    settings,
-    settings::{ActiveSettings, FixedParts, SettingsHandle},
+    settings::{self, ActiveSettings, FixedParts, SettingsHandle},
     singletons::Singletons,
 };
+use tickwire_bars::{BarSeries, Bars, BarsWorkers};
 use tickwire_config::{Config, DevKey};
 use tickwire_custom::Program;
 use tickwire_edge::EdgeNode;
-use tickwire_history::Acquisition;
+use tickwire_history::{Acquisition, charts::Charts};
 use tickwire_market::{
-    Clock, DayRules, Market, MarketConfig, MarketSeams, Symbols, TickRecorder, UpdateTap,
-    bars::{Bars, BarsWorkers},
-    statistics::StatisticsReader,
+    Clock, DayRules, Market, MarketConfig, MarketSeams, Symbols, TickRecorder, UpdateTap, statistics::StatisticsReader,
 };
 use tickwire_node::{Core, CoreParts};
 use tickwire_presence::Presence;
@@ -39,7 +36,7 @@ use tickwire_runtime::{
 use tickwire_topics::{
     aggregates::DerivedTopics,
     occupancy,
-    quotes::{ImportedList, Quotes, Sessions},
+    quotes::{Quotes, Sessions},
     reading::{Catalog, TopicType, streams::StreamRegistry},
     room::Rooms,
 };
@@ -155,13 +152,9 @@ fn quotes(plan: &Plan<'_>, runtime: &Runtime, hooks: &Hooks) -> Result<(Arc<Quot
     let (bars, bars_workers) = started.map_err(BuildError::of("the bars"))?;
     let started = Bars::start_for_trades(&part_settings::trade_bars(config, layout), &config.bar_prices);
     let (trade_bars, trade_workers) = started.map_err(BuildError::of("the bars"))?;
-    let mut taps: Vec<Arc<dyn UpdateTap>> = Vec::new();
-    if hooks.edge_node.is_none() {
-        taps.extend([Arc::new(bars.clone()) as Arc<dyn UpdateTap>, Arc::new(trade_bars.clone())]);
-    }
-    taps.extend_from_slice(&hooks.taps);
+    let series = hooks.edge_node.is_none().then(|| BarSeries { mid: bars.clone(), trades: trade_bars.clone() });
 
-    let market = market(plan, hooks, pubsub, taps);
+    let market = market(plan, hooks, pubsub, series);
     let fields = config.field_names.clone();
     let rules = DayRules { calendar: config.bars.calendar.clone(), prices: config.bar_prices.clone(), fields };
     match hooks.edge_node {
@@ -171,32 +164,27 @@ fn quotes(plan: &Plan<'_>, runtime: &Runtime, hooks: &Hooks) -> Result<(Arc<Quot
 
     let is_saved = config.store.place.is_some() && hooks.edge_node.is_none();
     let acquisition = Acquisition::new(market.clone(), peers.clone(), bars.clone(), trade_bars.clone(), is_saved);
+    let acquisition = Arc::new(acquisition);
+
+    // An edge node reads quotes and bars from the core. For everything else it is a single node.
+    let owners = hooks.edge_node.as_ref().map_or_else(|| peers.clone(), EdgeNode::core_client);
     let quotes = Arc::new(Quotes {
-        // An edge node reads quotes and bars from the core. For everything else it is a single node.
-        peers: hooks
-            .edge_node
-            .clone()
-            .map_or_else(|| peers.clone(), |edge_node| PeerClient::new(Arc::clone(&edge_node) as _, edge_node)),
+        charts: Arc::new(Charts::new(Arc::clone(&acquisition), owners.clone(), config.bars.calendar.clone())),
+        peers: owners,
+        upstream: hooks.edge_node.as_ref().map(|edge_node| edge_node.reads(config.market.symbols_max)),
         market,
-        acquisition: Arc::new(acquisition),
+        acquisition,
         statistics: StatisticsReader::new(bars.clone()),
         trade_statistics: StatisticsReader::of(trade_bars.clone()),
         bars,
         trade_bars,
         sessions: Sessions::new(config.bars.calendar.clone(), config.delays.clone()),
         settings: OnceLock::new(),
-        imported: ImportedList::default(),
-        kept_bars: Mutex::default(),
     });
     Ok((quotes, [bars_workers, trade_workers]))
 }
 
-fn market(
-    Plan { mode, config, .. }: &Plan<'_>,
-    hooks: &Hooks,
-    pubsub: &PubSub,
-    taps: Vec<Arc<dyn UpdateTap>>,
-) -> Market {
+fn market(Plan { mode, config, .. }: &Plan<'_>, hooks: &Hooks, pubsub: &PubSub, bars: Option<BarSeries>) -> Market {
     let edge_node = hooks.edge_node.as_ref();
     let recorder = hooks.recorder.clone();
     let seams = MarketSeams {
@@ -204,7 +192,8 @@ fn market(
         peers: edge_node.map_or_else(|| mode.peers(), |edge_node| Arc::clone(edge_node) as _),
         pubsub: pubsub.clone(),
         clock: Clock::system(),
-        taps,
+        bars,
+        taps: hooks.taps.clone(),
         recorder,
     };
     let forget_after = config.store.place.is_some().then_some(config.store.keep);

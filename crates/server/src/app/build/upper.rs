@@ -16,7 +16,6 @@ use tickwire_storage::{
         imports::{Imports, saved::ImportRows},
     },
     persistence::{BarRows, Persistence, RemovedSymbols, RoomRows},
-    trade_log::TradeLog,
 };
 use tickwire_topics::{
     aggregates::{AbsentNodes, DerivedSource},
@@ -84,9 +83,7 @@ pub(crate) fn saved_rows(node: &Node) -> Vec<Box<dyn SavedRows>> {
     if node.settings.load().is_edge() {
         return Vec::new();
     }
-    let unreplicated = node.peers.is_single_node().then(|| node.market.clone());
     let mut rows: Vec<Box<dyn SavedRows>> = vec![
-        Box::new(TradeLog::new(unreplicated, node.settings.load().config.store.bytes_max)),
         Box::new(BarRows::new(node.quotes.bars.clone(), Arc::clone(&node.quotes.acquisition))),
         Box::new(BarRows::new(node.quotes.trade_bars.clone(), Arc::clone(&node.quotes.acquisition))),
         Box::new(ImportRows(Arc::clone(&node.bars.imports))),

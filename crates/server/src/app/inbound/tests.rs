@@ -11,15 +11,17 @@ use tickwire_access::{
     sessions::wire::{IsPollLimited, ListSessions},
     singletons::wire::AskForSingleton,
 };
+use tickwire_bars::{BarsAnswer, encode_answer as encode_bars};
 use tickwire_custom::calls::CallRequest;
 use tickwire_delayed::wire::{DelayRequest, HandedTicks};
 use tickwire_edge::{
+    reads::ReadHistory,
     relay::wire::{LeaveTopic, OpenTopic, TopicMessages},
     wire::EdgeDeviceRequest,
 };
+use tickwire_history::charts::wire::{ReadBarRows, ReadBars};
 use tickwire_market::{
     Decimal,
-    bars::{BarsAnswer, encode_answer as encode_bars},
     statistics::{Statistics, encode_statistics},
 };
 use tickwire_node::{
@@ -43,15 +45,12 @@ use tickwire_runtime::{
 use tickwire_scripts::wire::ScriptRequest;
 use tickwire_shared::replication::wire::SharedRequest;
 use tickwire_storage::{
-    bar_history::{
-        imports::wire::{ImportRequest, ReplacePeriods},
-        wire::ReadHistory,
-    },
-    persistence::wire::{AwaitSaved, ReadBarRows, ShareDirectories},
+    bar_history::imports::wire::{ImportRequest, ReplacePeriods},
+    persistence::wire::{AwaitSaved, ShareDirectories},
 };
 use tickwire_topics::{
     aggregates::wire::ReadDerived,
-    quotes::wire::{ListQuotes, ReadBars, Refresh},
+    quotes::wire::{ListQuotes, Refresh},
 };
 
 use super::*;
@@ -476,7 +475,7 @@ fn messages_have_the_bytes_of_the_generated_types() {
             Asked::Shared(_) => exchange.check::<SharedRequest>(),
             Asked::Delay(_) => exchange.check::<DelayRequest>(),
             Asked::DelayedTicks(_) => exchange.check::<HandedTicks>(),
-            Asked::CopyProgress(_) => exchange.check::<tickwire_topics::quotes::ReadCopyProgress>(),
+            Asked::CopyProgress(_) => exchange.check::<tickwire_history::charts::ReadCopyProgress>(),
             Asked::Rewind(_) => exchange.check::<Rewind>(),
             Asked::Call(_) => exchange.check::<CallRequest>(),
             Asked::Singleton(_) => exchange.check::<AskForSingleton>(),

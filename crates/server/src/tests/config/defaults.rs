@@ -1,5 +1,7 @@
 //! The printed default file, and the built-in rules.
 
+use tickwire_devices::settings::TopicConfig;
+
 use super::*;
 
 const MQTT: &str = "listen.mqtt=127.0.0.1:1";
@@ -96,4 +98,27 @@ fn unknown_group_of_built_in_rules_is_refused() {
 fn catch_all_room_does_not_take_the_private_topics_of_devices_and_users() {
     let found = rules("channel = [{pattern = '*', kind = 'room'}]", &[MQTT]);
     assert_eq!(found, ["ticker:* Anyone", "device:* Token", "user:* Token", "* Anyone"]);
+}
+
+#[test]
+fn built_in_rule_does_not_take_the_settings_of_a_hidden_rule_with_its_pattern() {
+    let rules =
+        "channel = [{pattern = '*', kind = 'room'}, {pattern = 'user:*', kind = 'topic', offline_messages = 0}]";
+    let config = load(rules, &[], &[BUILT_IN, MQTT]).unwrap();
+
+    let for_users = config.channels.iter().filter(|rule| rule.pattern.to_string() == "user:*");
+    assert_eq!(Vec::from_iter(for_users.map(|rule| TopicConfig::of(rule).offline_messages)), [100, 0]);
+}
+
+#[test]
+fn mistakes_in_the_keys_of_a_kind_name_their_cause() {
+    let state = "topics.built_in = []\n[[channel]]\npattern = 'state:*'\nkind = 'state'\n";
+    let topic = "[[channel]]\npattern = 'plant:*'\nkind = 'topic'\nbytes = '1MiB'";
+    check_problems(
+        &format!("{state}{topic}"),
+        &[],
+        &[],
+        &["channel[1].bytes: unknown key; it belongs to another kind"],
+    );
+    check_problems(&format!("{state}[channel.keys]\npattern = 'a'"), &[], &[], &["as [[channel.keys]], and"]);
 }

@@ -19,12 +19,18 @@ fn with_new_reader(sets: &[&str]) -> [Config; 2] {
     [reread.config, Config::load(sources, EXTENSIONS).unwrap()]
 }
 
+/// The channel rules, with the settings that extensions have attached.
+fn rules(config: &Config) -> String {
+    format!("{:?}", config.channels)
+}
+
 #[test]
 fn reader_in_a_mounted_list_closes_prices_as_a_restart_would() {
-    let [reread, restarted] = with_new_reader(&[BUILT_IN, "channel=[{pattern='room:*', kind='room'}]"]);
+    let channels = "channel=[{pattern='room:*', kind='room'}, {pattern='state:*', kind='state', tick='1s'}]";
+    let [reread, restarted] = with_new_reader(&[BUILT_IN, channels, "examples.enabled=true"]);
 
     assert!(!reread.auth.anonymous.read);
-    assert_eq!((&reread.channels, reread.books_join), (&restarted.channels, Access::Token));
+    assert_eq!((rules(&reread), reread.books_join), (rules(&restarted), Access::Token));
     assert_eq!(values(&reread), values(&restarted));
 }
 
@@ -33,5 +39,5 @@ fn reader_in_a_mounted_list_leaves_prices_open_if_a_setting_opens_them() {
     let [reread, restarted] = with_new_reader(&["auth.anonymous.read=true"]);
 
     assert!(reread.auth.anonymous.read);
-    assert_eq!(reread.channels, restarted.channels);
+    assert_eq!(rules(&reread), rules(&restarted));
 }

@@ -202,7 +202,7 @@ impl fmt::Display for Report {
 }
 
 /// Writes names and their figures in two columns.
-pub(crate) fn write_rows(f: &mut fmt::Formatter<'_>, rows: &[(&str, String)]) -> fmt::Result {
+pub fn write_rows(f: &mut fmt::Formatter<'_>, rows: &[(&str, String)]) -> fmt::Result {
     let width = rows.iter().map(|(name, _)| name.len()).max().unwrap_or_default();
     rows.iter().try_for_each(|(name, text)| writeln!(f, "{name:width$}  {text}"))
 }

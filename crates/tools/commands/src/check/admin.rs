@@ -1,8 +1,11 @@
 //! What `tickwire check` can learn from the admin port, with or without the admin key.
 
+use std::time::Instant;
+
 use reqwest::Method;
 use serde_json::Value;
 
+use super::RETRY_PAUSE;
 use crate::{cluster, connection::Remote, failure::Failure, remote};
 
 const READY_MEMBERS: &str = r#"tickwire_cluster_members{state="ready"} "#;
@@ -22,6 +25,20 @@ impl AdminPort {
     /// The node's report on the cluster, its feeds and its sinks. It needs a key with the scope `admin`.
     pub(super) async fn report(&self) -> Result<Value, Failure> {
         remote::request_json(Method::GET, &self.remote.url, "/cluster", self.key.as_deref(), &self.remote.ca).await
+    }
+
+    /// Repeats the report while it is pending, and returns the last one. That is `null` if the admin port does not answer,
+    /// which the step of the store has reported.
+    pub(super) async fn settled_report(&self, deadline: Instant, is_pending: fn(&Value) -> bool) -> Value {
+        let mut last = Value::Null;
+        while let Ok(Ok(report)) = tokio::time::timeout_at(deadline.into(), self.report()).await {
+            last = report;
+            if !is_pending(&last) {
+                break;
+            }
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+        last
     }
 
     /// Prefers the report, which leaves out the nodes that no message reaches. The metrics need no key.

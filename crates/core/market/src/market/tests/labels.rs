@@ -121,6 +121,7 @@ fn effects_of(steps: &[Step], labels: &[String], out_of_order: OutOfOrder) -> Ve
             peers: node,
             pubsub,
             clock: clock.clone(),
+            bars: None,
             taps: Vec::new(),
             recorder: Some(effects.clone()),
         };

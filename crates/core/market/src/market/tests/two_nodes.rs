@@ -96,6 +96,7 @@ fn start_with(network: &Arc<Network>, id: &NodeId, taps: Vec<Arc<dyn UpdateTap>>
         peers: view,
         pubsub: pubsub.clone(),
         clock: Clock::system(),
+        bars: None,
         taps,
         recorder: None,
     };
@@ -641,7 +642,8 @@ async fn new_symbol_waits_one_second_for_a_peer_that_never_confirms() {
     network.add_node(&b, Arc::new(StubNode::default()), MemberState::Ready);
     let view = network.endpoint(&a);
     let (pubsub, clock) = (PubSub::new(view.clone()), Clock::of_runtime(1));
-    let seams = MarketSeams { members: view.clone(), peers: view, pubsub, clock, taps: Vec::new(), recorder: None };
+    let seams =
+        MarketSeams { members: view.clone(), peers: view, pubsub, clock, bars: None, taps: Vec::new(), recorder: None };
     let market = Market::new(MarketConfig::default(), seams);
     network.set_state(&a, MemberState::Ready);
     market.view_changed(&market.0.members.view());

@@ -3,11 +3,11 @@
 use std::{env, io::Read as _, path::PathBuf, process::Command};
 
 use flate2::read::MultiGzDecoder;
+use tickwire_bars::{Bars, BarsConfig};
 
 use super::{activity, offer_sides};
 use crate::{
     UpdateTap as _,
-    bars::{Bars, BarsConfig},
     fixtures::{recorded_data, symbol},
 };
 

@@ -1,12 +1,14 @@
 //! Reads a ClientHello before the library does (RFC 6347, section 4.2). So a client that cannot be served takes no
 //! memory, and the log names everything that it lacks.
 
-use super::failure::Failure;
+use super::{
+    failure::Failure,
+    record::{HANDSHAKE, RecordHeader},
+};
 
 pub(super) const DTLS_1_0: [u8; 2] = [0xfe, 0xff];
 pub(super) const DTLS_1_2: [u8; 2] = [0xfe, 0xfd];
 
-const HANDSHAKE_RECORD: u8 = 22;
 const CLIENT_HELLO: u8 = 1;
 const CLIENT_KEY_EXCHANGE: u8 = 16;
 const PSK_WITH_AES_128_CCM_8: [u8; 2] = [0xc0, 0xa8];
@@ -73,9 +75,8 @@ pub(super) fn is_key_exchange(datagram: &[u8]) -> bool {
 
 /// The header of the first message in a datagram, and all bytes after it.
 fn first_message(datagram: &[u8]) -> Option<(MessageHeader, &[u8])> {
-    let (record, message) = datagram.split_first_chunk::<13>()?;
+    let (record, message) = RecordHeader::read(datagram)?;
     let (head, body) = message.split_first_chunk::<12>()?;
-    let is_first_epoch = record[3..5] == [0, 0];
     let header = MessageHeader {
         kind: head[0],
         length: big_endian(&head[1..4]),
@@ -83,7 +84,8 @@ fn first_message(datagram: &[u8]) -> Option<(MessageHeader, &[u8])> {
         fragment_offset: big_endian(&head[6..9]),
         fragment_length: big_endian(&head[9..]),
     };
-    (record[..2] == [HANDSHAKE_RECORD, DTLS_1_2[0]] && is_first_epoch).then_some((header, body))
+    let is_handshake = record.content_type == HANDSHAKE && record.major_version == DTLS_1_2[0];
+    (is_handshake && !record.is_encrypted).then_some((header, body))
 }
 
 fn offers_suite(fields: &mut &[u8]) -> Option<bool> {

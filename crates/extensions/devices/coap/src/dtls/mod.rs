@@ -7,6 +7,7 @@ mod failure;
 mod hello;
 mod last_flight;
 mod provider;
+mod record;
 #[cfg(test)]
 mod tests;
 

@@ -1,7 +1,7 @@
 use super::{
     failure::{DECODE_ERROR, DECRYPT_ERROR, HANDSHAKE_FAILURE, PROTOCOL_VERSION},
     hello::{DTLS_1_0, DTLS_1_2},
-    last_flight::records,
+    record::records,
     *,
 };
 
@@ -145,7 +145,7 @@ fn wrong_name_and_wrong_secret_differ_only_in_the_log() {
         port.round_trip(&mut client);
         port.round_trip(&mut client);
         let last_flight = datagrams(&mut client).concat();
-        let alerts: Vec<_> = records(&last_flight).map(|record| port.alert_for(record)).collect();
+        let alerts: Vec<_> = records(&last_flight).map(|(_, record)| port.alert_for(record)).collect();
         assert_eq!(alerts, [None, None, Some(DECRYPT_ERROR)]);
         assert!(port.seen[0].contains(cause) && port.seen[0].contains(identity), "{:?}", port.seen);
         assert!(port.listener.handshakes.is_empty() && port.listener.connections.is_empty());
@@ -162,7 +162,7 @@ fn last_flight_in_any_order_is_not_taken_for_a_wrong_key() {
         port.round_trip(&mut client);
         port.round_trip(&mut client);
         let last_flight = datagrams(&mut client).concat();
-        let records: Vec<_> = records(&last_flight).collect();
+        let records: Vec<_> = records(&last_flight).map(|(_, record)| record).collect();
 
         for index in order {
             port.listener.receive(address(1), 0, records[index], port.now);

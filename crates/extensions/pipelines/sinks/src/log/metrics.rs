@@ -1,7 +1,7 @@
 //! The metrics of the tick log.
 
 use metrics::{counter, describe_counter, describe_gauge, gauge};
-use tickwire_market::bars::metrics::{QUEUE_CAPACITY, QUEUE_DEPTH};
+use tickwire_bars::metrics::{QUEUE_CAPACITY, QUEUE_DEPTH};
 use tickwire_store::segments::Retained;
 
 const TICKS: &str = "tickwire_tick_log_ticks_total";

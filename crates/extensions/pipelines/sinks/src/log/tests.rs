@@ -36,6 +36,7 @@ fn logged_market(directory: &Path, when_full: WhenFull) -> (Market, TickLog) {
         peers: node,
         pubsub,
         clock: Clock::system(),
+        bars: None,
         taps: Vec::new(),
         recorder: Some(Arc::new(log.clone())),
     };

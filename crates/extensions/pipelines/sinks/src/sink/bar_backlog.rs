@@ -3,10 +3,8 @@
 
 use std::{fmt::Debug, ops::Range, sync::Arc};
 
-use tickwire_market::{
-    Symbol,
-    bars::{AnyBar, BarPrice, BarsQuery, Interval},
-};
+use tickwire_bars::{AnyBar, BarPrice, BarsQuery, Interval};
+use tickwire_market::Symbol;
 
 use super::{rows::BarRow, sampled::Sample};
 

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use tickwire_market::bars::{AnyBar, BarPrice, BarsQuery, Interval};
+use tickwire_bars::{AnyBar, BarPrice, BarsQuery, Interval};
 
 use super::{
     bar_backlog::{Backlog, BarHistory, SentUntil, start_of_series},

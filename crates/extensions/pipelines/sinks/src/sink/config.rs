@@ -2,8 +2,9 @@
 
 use std::{path::PathBuf, time::Duration};
 
+use tickwire_bars::Interval;
 use tickwire_connectors::ConnectionSettings;
-use tickwire_market::{Symbol, bars::Interval, names_copies};
+use tickwire_market::{Symbol, names_copies};
 use tickwire_pubsub::Pattern;
 use tickwire_trust::ClientTls;
 

@@ -4,7 +4,8 @@ use std::io::Write as _;
 
 use prost::encoding::{WireType, encode_key, encode_varint};
 use serde::Serialize;
-use tickwire_market::{Decimal, bars::Amount};
+use tickwire_bars::Amount;
+use tickwire_market::Decimal;
 
 use super::Format;
 

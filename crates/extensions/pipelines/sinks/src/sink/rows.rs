@@ -1,9 +1,7 @@
 //! The columns of quotes, trades, named fields and bars.
 
-use tickwire_market::{
-    Decimal, LastTrade, NamedFields, Sides, Symbol, Tick, TickKind, TradeAction, TradeTick,
-    bars::{AnyBar, BarPrice, Interval},
-};
+use tickwire_bars::{AnyBar, BarPrice, Interval};
+use tickwire_market::{Decimal, LastTrade, NamedFields, Sides, Symbol, Tick, TickKind, TradeAction, TradeTick};
 
 use super::{
     PointTime,

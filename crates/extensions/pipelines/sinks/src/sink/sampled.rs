@@ -2,10 +2,8 @@
 
 use std::{collections::HashMap, fmt::Debug, sync::Arc};
 
-use tickwire_market::{
-    Answer, Clock, Latest, Market, Symbol,
-    bars::{BarPrice, Bars, BarsQuery, SeriesAnswer, TradeBar},
-};
+use tickwire_bars::{BarPrice, Bars, BarsQuery, SeriesAnswer, TradeBar};
+use tickwire_market::{Answer, Clock, Latest, Market, Symbol};
 
 use super::{
     SinkConfig,

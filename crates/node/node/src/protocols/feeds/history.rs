@@ -7,11 +7,9 @@ use std::{
 };
 
 use futures_util::{StreamExt as _, stream};
+use tickwire_bars::{BarPrice, BarsQuery, Interval};
 use tickwire_feeds::simulated::SimulatedPast;
-use tickwire_market::{
-    Decimal, LatestError, Symbol,
-    bars::{BarPrice, BarsQuery, Interval},
-};
+use tickwire_market::{Decimal, LatestError, Symbol};
 use tickwire_topics::quotes::Prices;
 
 use crate::Node;

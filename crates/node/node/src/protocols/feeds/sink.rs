@@ -62,9 +62,9 @@ impl QuoteSink for FeedSink {
 
     async fn offer(&self, quotes: Vec<Quote>) -> Result<Offered, SinkError> {
         // The copy is needed for retryable rejections, which the feed offers again.
-        let batch = Batch::from(quotes.clone()).published_by(&self.feed);
+        let batch = Batch::from(quotes.clone()).published_by(&self.feed).never_resent();
         let traced = self.traces.as_ref().and_then(|traces| traces.feed());
-        let report = publish::offer(&self.market, batch, traced).await;
+        let report = publish::offer(&self.market, batch, traced).await.with_uncommitted();
         let mut offered = Offered { accepted: report.accepted, ..Offered::default() };
         let mut quotes: Vec<_> = quotes.into_iter().map(Some).collect();
         for rejected in report.rejected {
@@ -106,7 +106,15 @@ mod tests {
         let pubsub = PubSub::new(node.clone());
         let clock = Clock::system();
         let ahead_us = clock.now().unix_us + 30_000_000;
-        let seams = MarketSeams { members: node.clone(), peers: node, pubsub, clock, taps: Vec::new(), recorder: None };
+        let seams = MarketSeams {
+            members: node.clone(),
+            peers: node,
+            pubsub,
+            clock,
+            bars: None,
+            taps: Vec::new(),
+            recorder: None,
+        };
         let market = MarketSink { market: Market::new(MarketConfig::default(), seams), traces: None };
         let fields = QuoteFields::new("EURUSD".parse().unwrap());
         let quote = QuoteFields { bid: Some("1.1".parse().unwrap()), ts: Some(ahead_us), ..fields };

@@ -9,8 +9,9 @@ use tickwire_access::{
     settings::ActiveSettings,
     singletons::{FEED_PREFIX, Singletons},
 };
+use tickwire_calendar::Calendar;
 use tickwire_feeds::{Venue, WebSocketFeed};
-use tickwire_market::{Clock, Symbol, calendar::Calendar};
+use tickwire_market::{Clock, Symbol};
 use tickwire_runtime::lifecycle::Tasks;
 use tokio_util::sync::CancellationToken;
 

@@ -11,13 +11,11 @@ use axum::{
 };
 use serde::Deserialize;
 use tickwire_access::settings::ActiveSettings;
-use tickwire_market::{
-    Moment, Symbol,
-    bars::{AnyBar, Bar, BarPrice, BarsQuery, CompactBars, Interval},
-    calendar::MarketHours,
-};
+use tickwire_bars::{AnyBar, Bar, BarPrice, BarsQuery, CompactBars, Interval};
+use tickwire_calendar::MarketHours;
+use tickwire_history::charts::BarHistory;
+use tickwire_market::{Moment, Symbol};
 use tickwire_runtime::{cluster::wire::ReadLoad, telemetry};
-use tickwire_storage::bar_history::BarHistory;
 use tickwire_topics::quotes::Prices;
 use tokio::sync::Semaphore;
 
@@ -112,19 +110,59 @@ pub(super) async fn read(
         let owner = state.market.owner_elsewhere(&symbol);
         history.missing.insert(owner.as_ref().unwrap_or(state.peers.local()).name.to_string());
     }
-    let answer = move || page(&settings, symbol, history, query, &params).answer(format, permit);
+    let newer = match newer_page_start(query, &params) {
+        Some(start) if params.fill && !history.bars.is_empty() => {
+            Some((start, has_gap_from(&state, &symbol, history.price, query.interval, start).await?))
+        }
+        _ => None,
+    };
+    let answer = move || page(&settings, symbol, history, query, &params, newer).answer(format, permit);
     if query.limit <= LIMIT {
         return answer();
     }
     tokio::task::spawn_blocking(answer).await.map_err(|_| HttpProblem::internal())?
 }
 
+/// Where the previous, newer page begins, if the request continues one.
+fn newer_page_start(query: BarsQuery, params: &BarsParams) -> Option<i64> {
+    let before = params.before.filter(|before| query.to == Some(*before) && before % query.interval.micros() == 0);
+    before.filter(|before| *before <= Moment::now().plausible_until())
+}
+
+/// Whether the first bar from a time on has a gap. A query returns the newest bars of its range, so the range grows
+/// while it is empty, and shrinks while it has too many.
+async fn has_gap_from(
+    state: &Node,
+    symbol: &Symbol,
+    price: BarPrice,
+    interval: Interval,
+    mut from: i64,
+) -> Result<bool, HttpProblem> {
+    let mut length = interval.micros();
+    while from <= Moment::now().plausible_until() {
+        let to = from.saturating_add(length);
+        let query = BarsQuery { interval, from: Some(from), to: Some(to), limit: LIMIT };
+        let bars = read_history(state, symbol, query, Some(price)).await?.bars;
+        match bars.iter().next() {
+            Some(first) if bars.len() < LIMIT => return Ok(first.gap),
+            Some(_) => length /= 64,
+            None => {
+                from = to;
+                length = length.saturating_mul(8);
+            }
+        }
+    }
+    Ok(false)
+}
+
+/// `newer` has the start of the previous page, and whether its first bar has a gap.
 fn page(
     settings: &ActiveSettings,
     symbol: Symbol,
     mut history: BarHistory,
     query: BarsQuery,
     params: &BarsParams,
+    newer: Option<(i64, bool)>,
 ) -> BarsPage {
     let BarsQuery { interval, limit, .. } = query;
     if params.adjusted {
@@ -133,11 +171,10 @@ fn page(
     if params.fill {
         // The intervals between this page and the previous, newer one must be filled too. A placeholder bar marks where
         // that page begins, and is cut off below.
-        let before = params.before.filter(|before| query.to == Some(*before) && before % interval.micros() == 0);
-        let before = before.filter(|before| *before <= Moment::now().plausible_until());
         let last = history.bars.iter_any().next_back();
-        if let Some((start, last)) = before.zip(last) {
-            history.bars = history.bars.iter_any().chain([AnyBar { bar: Bar { start, ..last.bar }, ..last }]).collect();
+        if let Some(((start, gap), last)) = newer.zip(last) {
+            history.bars =
+                history.bars.iter_any().chain([AnyBar { bar: Bar { start, gap, ..last.bar }, ..last }]).collect();
         }
         history.bars = history.bars.fill(interval, limit + 2, settings.config.bars.hours(&symbol).as_deref());
     }

@@ -94,7 +94,7 @@ fn room_of<'a>(settings: &'a ActiveSettings, topic: &str) -> Result<&'a RoomRule
                     "{:?} accepts no broadcasts: the server sends its events when the first client joins a topic and when the last one leaves.",
                     truncated(topic)
                 ),
-                ChannelKind::Topic { .. } => {
+                ChannelKind::Topic => {
                     format!("{:?} accepts no broadcasts; send the message with MQTT, or from a Phoenix client.", truncated(topic))
                 }
                 _ => format!("{:?} does not accept broadcasts; publish quotes at /v1/quotes.", truncated(topic)),

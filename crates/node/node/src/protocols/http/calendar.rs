@@ -8,7 +8,9 @@ use axum::{
 };
 use serde::Deserialize;
 use serde_json::json;
-use tickwire_market::{BarCalendar, Moment, PriceRange, bars::Interval, calendar::MarketHours};
+use tickwire_bars::Interval;
+use tickwire_calendar::MarketHours;
+use tickwire_market::{BarCalendar, Moment, PriceRange};
 
 use super::{PathText, Writer, quotes::json_response, symbol};
 use crate::{Node, protocols::problem::HttpProblem};

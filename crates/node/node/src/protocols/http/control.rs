@@ -95,7 +95,7 @@ pub(super) async fn remove(
     let symbol = symbol(text.trim_end_matches('/'))?;
     let latest = state.market.latest(&symbol).wait().await;
     let is_unknown = latest == Err(LatestError::UnknownSymbol)
-        && !state.quotes.imported.has(&symbol)
+        && !state.quotes.charts.imported.has(&symbol)
         && !state.bars.has_saved_bars(&symbol).await;
     tracing::info!(%symbol, by = ?writer.principal.identity(), "removing a symbol");
     // A store can have the symbol although no node shows it.

@@ -10,15 +10,14 @@ use axum::{
 };
 use serde::Deserialize;
 use serde_json::{Value, json};
-use tickwire_market::{
-    BarBody, BarImport, BarRow, BarTimes, ImportCounts, Moment, PriceRange, Symbol, TableBar,
-    bars::{Amount, AnyBar, Bar, BarPrice, BarsQuery, Interval, SeriesBar as _, TradeBar},
-    calendar::MarketHours,
-    read_bar_body,
+use tickwire_bars::{
+    Amount, AnyBar, Bar, BarImport, BarPrice, BarsQuery, ImportCounts, Interval, SeriesBar as _, TradeBar,
 };
+use tickwire_calendar::MarketHours;
+use tickwire_history::charts::SeriesName;
+use tickwire_market::{BarBody, BarRow, BarTimes, Moment, PriceRange, Symbol, TableBar, read_bar_body};
 use tickwire_runtime::telemetry;
 use tickwire_storage::persistence::imported::ImportError;
-use tickwire_topics::quotes::SeriesName;
 
 use super::{
     PathText, Writer, body,
@@ -97,13 +96,13 @@ pub(super) async fn write(
     let hours = state.settings.load().config.bars.hours(&symbol);
     let guesses_replaced_series = params.replace && params.price.is_none();
     let name = symbol.clone();
-    let imported = state.quotes.imported.only_price(&symbol);
+    let imported = state.quotes.charts.imported.only_price(&symbol);
     let range = state.market.field_names().signed().range_of(symbol.as_str());
     let table =
         tokio::task::spawn_blocking(move || read_table(&name, &body, &params, imported, hours.as_deref(), range));
     let table = table.await.map_err(|_| HttpProblem::internal())?.inspect_err(log_refusal)?;
     let live_price =
-        state.quotes.only_live_price(&symbol).await.filter(|live| *live != table.price).map(BarPrice::name);
+        state.quotes.charts.only_live_price(&symbol).await.filter(|live| *live != table.price).map(BarPrice::name);
     if let Some(live) = live_price.filter(|_| guesses_replaced_series) {
         let detail =
             format!("The table looks like bars of {}, but {symbol} has bars of {live}; set price.", table.price.name());

@@ -8,7 +8,7 @@ use std::{
 
 use axum::body::{Bytes, HttpBody};
 use hyper::body::{Frame, SizeHint};
-use tickwire_market::bars::BarRecords;
+use tickwire_bars::BarRecords;
 use tokio::sync::SemaphorePermit;
 
 /// Keeps its permit until the client has read the response, because the memory is needed until then.

@@ -19,7 +19,7 @@ pub mod longpoll;
 mod named_quotes;
 pub mod once;
 mod openapi;
-pub(crate) mod page;
+pub mod page;
 pub(crate) mod path;
 mod presence;
 pub mod quotes;
@@ -39,6 +39,7 @@ mod watchlist;
 pub mod ws;
 
 use std::{
+    future::ready,
     net::IpAddr,
     ops::ControlFlow,
     panic::AssertUnwindSafe,
@@ -63,8 +64,8 @@ use tickwire_faults::{Unit, point};
 use tickwire_market::Symbol;
 use tickwire_runtime::{metrics, telemetry};
 
-pub use self::gateway::SocketGateway;
-use self::{browser::PageRead, compression::ContentCoding, recorded::prices};
+use self::{browser::PageRead, compression::ContentCoding, openapi::OpenApi, recorded::prices};
+pub use self::{gateway::SocketGateway, openapi::openapi_document};
 use crate::{
     Node,
     protocols::{phoenix::demo::DisconnectGuard, problem, problem::HttpProblem},
@@ -74,6 +75,8 @@ use crate::{
 #[derive(Debug, Default)]
 pub struct AddedRoutes {
     pub routers: Vec<Router<Arc<Node>>>,
+    /// The parts of the OpenAPI document that describe these routes, as JSON.
+    pub openapi: Vec<&'static str>,
     /// These get each request before the routes do.
     pub before: Vec<Arc<dyn Endpoint>>,
     /// These get the requests that no route or socket takes.
@@ -87,9 +90,12 @@ pub trait Endpoint: Send + Sync + std::fmt::Debug {
 }
 
 /// The router of the public port.
-pub fn router(sockets: Arc<SocketGateway>, AddedRoutes { routers, before, after }: AddedRoutes) -> Router {
+pub fn router(sockets: Arc<SocketGateway>, AddedRoutes { routers, openapi, before, after }: AddedRoutes) -> Router {
     let node = Arc::clone(&sockets.node);
-    let routes = routers.into_iter().fold(routes(), Router::merge).method_not_allowed_fallback(problem::wrong_method);
+    let routes = routers
+        .into_iter()
+        .fold(routes(Arc::new(OpenApi::new(openapi))), Router::merge)
+        .method_not_allowed_fallback(problem::wrong_method);
     let tidied = routes.clone().fallback(problem::not_found).with_state(Arc::clone(&node));
     let _disconnects = DisconnectGuard::new(&node.settings, &node.workers, &node.pubsub, node.peers.local());
     let dispatcher = Arc::new(Dispatcher { sockets, before, after, tidied, _disconnects });
@@ -109,13 +115,11 @@ struct Dispatcher {
     _disconnects: Option<DisconnectGuard>,
 }
 
-fn routes() -> Router<Arc<Node>> {
+fn routes(openapi: Arc<OpenApi>) -> Router<Arc<Node>> {
     Router::new()
         .route("/", get(page::index))
         .route("/assets/{*name}", get(page::asset))
-        .route("/examples", get(page::example))
-        .route("/examples/{*name}", get(page::example))
-        .route("/v1/openapi.json", get(openapi::document))
+        .route("/v1/openapi.json", get(move || ready(openapi.response())))
         .route("/v1/quotes", prices(get(quotes::list)).post(quotes::publish))
         .route("/v1/quotes/{*symbol}", prices(get(quotes::one)).delete(control::remove))
         .route("/v1/fields", get(fields::read))

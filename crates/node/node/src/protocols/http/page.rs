@@ -1,21 +1,15 @@
 //! The web pages, embedded in the binary: the one with the prices, and the one of the admin port.
 
-use std::sync::Arc;
-
 use axum::{
     body::Body,
-    extract::State,
-    http::{HeaderMap, HeaderValue, StatusCode, Uri, header},
+    http::{HeaderMap, HeaderValue, StatusCode, header},
     response::{IntoResponse, Response},
 };
 use bytes::Bytes;
 use rust_embed::{EmbeddedFile, RustEmbed};
 
 use super::PathText;
-use crate::{
-    Node,
-    protocols::{problem, problem::HttpProblem},
-};
+use crate::protocols::problem::HttpProblem;
 
 /// The files of `page/dist`. Empty if the page was not built.
 #[derive(RustEmbed)]
@@ -33,25 +27,6 @@ pub(crate) async fn index(headers: HeaderMap) -> Response {
     page("index.html", &headers)
 }
 
-/// `GET /examples/{name}`: a page of `page/dist/examples`, or a file that it needs.
-pub(crate) async fn example(State(state): State<Arc<Node>>, uri: Uri, headers: HeaderMap) -> Response {
-    if !state.settings.load().config.examples.enabled {
-        return problem::not_found(uri).await.into_response();
-    }
-    let name = uri.path().trim_start_matches("/examples").trim_matches('/');
-    if let Some(asset) = name.strip_prefix("assets/") {
-        return asset_of("examples/assets", asset, &headers);
-    }
-    let is_name = name.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'-');
-    match name {
-        "" => page("examples/index.html", &headers),
-        name if is_name && Assets::get(&format!("examples/{name}.html")).is_some() => {
-            page(&format!("examples/{name}.html"), &headers)
-        }
-        _ => problem::not_found(uri).await.into_response(),
-    }
-}
-
 /// `GET /` of the admin port.
 pub(crate) async fn admin_index(headers: HeaderMap) -> Response {
     page("admin/admin.html", &headers)
@@ -59,27 +34,27 @@ pub(crate) async fn admin_index(headers: HeaderMap) -> Response {
 
 /// `GET /assets/{name}`.
 pub(crate) async fn asset(PathText(name): PathText, headers: HeaderMap) -> Response {
-    asset_of("assets", &name, &headers)
+    asset_response(Assets::get(&format!("assets/{name}")), &name, &headers)
 }
 
 /// `GET /assets/{name}` of the admin port.
 pub(crate) async fn admin_asset(PathText(name): PathText, headers: HeaderMap) -> Response {
-    asset_of("admin/assets", &name, &headers)
+    asset_response(Assets::get(&format!("admin/assets/{name}")), &name, &headers)
 }
 
 fn page(path: &str, headers: &HeaderMap) -> Response {
-    match Assets::get(path) {
-        Some(file) => answer(headers, file, "text/html; charset=utf-8", "no-cache"),
-        None => not_built(),
-    }
+    Assets::get(path).map_or_else(not_built, |file| page_response(file, headers))
 }
 
-/// The names contain a hash of the content, so browsers may cache the files forever.
-fn asset_of(directory: &str, name: &str, headers: &HeaderMap) -> Response {
-    // In a release build only embedded files can be found. A debug build reads the files from the directory, where `..`
-    // must not lead out of it.
-    let safe = !name.split('/').any(|part| part.is_empty() || part.starts_with('.')) && !name.contains('\\');
-    match safe.then(|| Assets::get(&format!("{directory}/{name}"))).flatten() {
+/// The response with an HTML page.
+pub fn page_response(file: EmbeddedFile, headers: &HeaderMap) -> Response {
+    answer(headers, file, "text/html; charset=utf-8", "no-cache")
+}
+
+/// The response with a file that a page needs. Its name contains a hash of the content, so browsers may cache it for
+/// ever.
+pub fn asset_response(file: Option<EmbeddedFile>, name: &str, headers: &HeaderMap) -> Response {
+    match file {
         Some(file) => answer(headers, file, content_type(name), "public, max-age=31536000, immutable"),
         None => HttpProblem::not_found("no_such_path", "The web page has no such file; reload it.").into_response(),
     }

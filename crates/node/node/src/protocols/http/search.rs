@@ -103,7 +103,7 @@ async fn unquoted_page(state: &Node, principal: &Principal, search: &Search, aft
 
 /// The symbols that searches find although they may have no quote.
 pub(super) fn unquoted_symbols(state: &Node) -> Vec<Symbol> {
-    let imported = state.quotes.imported.symbols();
+    let imported = state.quotes.charts.imported.symbols();
     state.settings.load().instruments.iter().map(|(symbol, _)| symbol.clone()).chain(imported).collect()
 }
 

@@ -1,6 +1,8 @@
 //! The parameters `from` and `to`, which are times or dates. A date is a whole trading day, so `to` includes it.
 
-use tickwire_market::{bars::Interval, calendar::MarketHours, first_bar_of_day, parse_day, parse_ts, start_of_day};
+use tickwire_bars::Interval;
+use tickwire_calendar::{MarketHours, first_bar_of_day, parse_day, start_of_day};
+use tickwire_market::parse_ts;
 use tickwire_runtime::telemetry::truncated;
 
 use crate::protocols::problem::HttpProblem;

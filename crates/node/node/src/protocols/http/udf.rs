@@ -21,7 +21,8 @@ use axum::{
 };
 use serde_json::json;
 use tickwire_auth::unix_now;
-use tickwire_market::{Instrument, Symbol, bars::BarPrice};
+use tickwire_bars::BarPrice;
+use tickwire_market::{Instrument, Symbol};
 use tickwire_topics::reading::Version;
 
 pub(super) use self::{

@@ -7,11 +7,12 @@ use std::{
 };
 
 use ::metrics::counter;
-use tickwire_market::{BarImport, ImportCounts, ImportLevel, Moment, bars::BarsQuery};
+use tickwire_bars::{BarImport, BarsQuery, ImportCounts, ImportLevel};
+use tickwire_history::charts::{Imported, SeriesName};
+use tickwire_market::Moment;
 use tickwire_pubsub::{NodeId, requests::NodeAnswer};
 use tickwire_runtime::metrics;
 use tickwire_store::Entry;
-use tickwire_topics::quotes::{Imported, SeriesName};
 
 use super::{
     ImportError,
@@ -84,7 +85,7 @@ impl BarArchive {
         let mut levels = self.read_levels(name, &import).await?;
         let settings = self.quotes.settings.get().expect("a node has its settings before it serves requests");
         let hours = settings.load().config.bars.hours(&name.symbol);
-        let mut imported = self.quotes.imported.get(name).unwrap_or_default();
+        let mut imported = self.quotes.charts.imported.get(name).unwrap_or_default();
         let series = name.clone();
         let recipients = self.persistence.peers_with_directories();
         let has_recipients = !recipients.is_empty();
@@ -107,7 +108,7 @@ impl BarArchive {
         if imported.version > 0 {
             let told = self.tell_all(vec![name_row(name, &imported)]).await;
             let (recent, version) = self.read_recent(name, &imported).await;
-            let mut loaded = self.quotes.imported.loaded.lock();
+            let mut loaded = self.quotes.charts.imported.loaded.lock();
             self.imports.set_recent(name, recent);
             loaded.insert(name.clone(), version);
             // This comes last, because subscribers learn of the import from it, and then read the bars at any node.

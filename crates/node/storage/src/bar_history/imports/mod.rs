@@ -18,10 +18,11 @@ use std::{
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
+use tickwire_history::charts::{Imported, SeriesName};
 use tickwire_pubsub::{NodeId, View, requests::Handlers};
 use tickwire_runtime::lifecycle::Tasks;
 use tickwire_store::Entry;
-use tickwire_topics::quotes::{Imported, Quotes, SeriesName};
+use tickwire_topics::quotes::Quotes;
 
 use self::{
     turns::Turns,
@@ -77,7 +78,7 @@ impl Imports {
 
     fn note_series(&self, name: SeriesName, imported: Imported) {
         self.quotes.market.set_kept(&name.symbol, true);
-        self.quotes.imported.note(name, imported);
+        self.quotes.charts.imported.note(name, imported);
     }
 
     /// Lists the series of new peers. A peer that does not answer is asked again with the next call.
@@ -101,7 +102,7 @@ impl Imports {
         }
         if self.unlisted.lock().remove(peer) {
             // Its folder can have newer rows.
-            self.quotes.imported.loaded.lock().values_mut().for_each(|version| *version = 0);
+            self.quotes.charts.imported.loaded.lock().values_mut().for_each(|version| *version = 0);
         }
     }
 }
@@ -128,7 +129,7 @@ impl BarArchive {
                 return Err(ImportError::Unavailable("the store is not loaded yet".to_owned()));
             }
             ImportRequest::List { after } => {
-                let listed = self.quotes.imported.list(after.as_ref(), LISTED_MAX);
+                let listed = self.quotes.charts.imported.list(after.as_ref(), LISTED_MAX);
                 answer.rows = listed.iter().map(|(name, imported)| keys::name_row(name, imported)).collect();
             }
             ImportRequest::Read(query) => answer.rows = self.own_imported_rows(&query).await?,
@@ -151,11 +152,11 @@ impl BarArchive {
 macro_rules! with_bars {
     ($quotes:expr, $price:expr, |$bars:ident| $call:expr) => {
         match $price {
-            tickwire_market::bars::BarPrice::Mid => {
+            tickwire_bars::BarPrice::Mid => {
                 let $bars = &$quotes.bars;
                 $call
             }
-            tickwire_market::bars::BarPrice::Trade => {
+            tickwire_bars::BarPrice::Trade => {
                 let $bars = &$quotes.trade_bars;
                 $call
             }

@@ -6,12 +6,9 @@ use std::{
 };
 
 use futures_util::{StreamExt as _, stream};
-use tickwire_market::{
-    ImportedSeries, RecentImports,
-    bars::{BarPrice, Interval},
-};
+use tickwire_bars::{BarPrice, ImportedSeries, Interval, RecentImports};
+use tickwire_history::charts::{Imported, SeriesName};
 use tickwire_runtime::telemetry;
-use tickwire_topics::quotes::{Imported, SeriesName};
 use tokio_util::sync::CancellationToken;
 
 use super::{Imports, keys::bars_row, reading::MissingRows, wire::RowsQuery, with_bars};
@@ -31,7 +28,7 @@ const READS_MAX: usize = 16;
 
 impl Imports {
     pub(super) fn loaded_names(&self) -> Vec<SeriesName> {
-        self.quotes.imported.loaded.lock().keys().cloned().collect()
+        self.quotes.charts.imported.loaded.lock().keys().cloned().collect()
     }
 
     /// Copies the changed rows of a series for the next save.
@@ -49,7 +46,7 @@ impl Imports {
     }
 
     pub(super) fn unload(&self, name: &SeriesName) {
-        let mut loaded = self.quotes.imported.loaded.lock();
+        let mut loaded = self.quotes.charts.imported.loaded.lock();
         loaded.remove(name);
         with_bars!(self.quotes, name.price(), |bars| RecentImports::replace(bars, &name.symbol, None));
     }
@@ -59,6 +56,7 @@ impl Imports {
         for price in [BarPrice::Mid, BarPrice::Trade] {
             for symbol in with_bars!(self.quotes, price, |bars| RecentImports::with_new_room(bars)) {
                 self.quotes
+                    .charts
                     .imported
                     .loaded
                     .lock()
@@ -66,9 +64,9 @@ impl Imports {
                     .and_modify(|version| *version = 0);
             }
         }
-        let mut all = self.quotes.imported.list(None, usize::MAX);
+        let mut all = self.quotes.charts.imported.list(None, usize::MAX);
         all.retain(|(name, imported)| {
-            let loaded = self.quotes.imported.loaded.lock().get(name).copied();
+            let loaded = self.quotes.charts.imported.loaded.lock().get(name).copied();
             let is_own = self.quotes.market.owner_elsewhere(&name.symbol).is_none();
             if !is_own && loaded.is_some() {
                 self.collect(name);
@@ -109,9 +107,9 @@ impl BarArchive {
 
     async fn load(&self, name: &SeriesName, imported: &Imported) {
         let (recent, version) = self.read_recent(name, imported).await;
-        let mut loaded = self.quotes.imported.loaded.lock();
+        let mut loaded = self.quotes.charts.imported.loaded.lock();
         // The symbol can have been removed, or imported again.
-        if self.quotes.imported.get(name).is_some_and(|known| known.version == imported.version) {
+        if self.quotes.charts.imported.get(name).is_some_and(|known| known.version == imported.version) {
             self.imports.set_recent(name, recent);
             loaded.insert(name.clone(), version);
         }

@@ -9,14 +9,12 @@ use std::{
 
 use ::metrics::counter;
 use futures_util::TryStreamExt as _;
-use tickwire_market::{
-    ImportedSeries, RecentImports, Symbol,
-    bars::{BarPrice, BarsQuery, CompactBars, Interval},
-};
+use tickwire_bars::{BarPrice, BarsQuery, CompactBars, ImportedSeries, Interval, RecentImports};
+use tickwire_history::charts::{BarHistory, SeriesName, with_other_past};
+use tickwire_market::Symbol;
 use tickwire_pubsub::requests::{CallError, NodeAnswer};
 use tickwire_runtime::{metrics, telemetry};
 use tickwire_store::Entry;
-use tickwire_topics::quotes::{SeriesName, with_other_past};
 
 use super::{
     ImportError,
@@ -24,7 +22,7 @@ use super::{
     wire::{ImportRequest, RowsQuery},
     with_bars,
 };
-use crate::bar_history::{BarArchive, BarHistory};
+use crate::bar_history::BarArchive;
 
 /// The most rows of an answer, usually half a megabyte.
 const ROWS_MAX: usize = 128;
@@ -61,7 +59,8 @@ impl BarArchive {
         price: Option<BarPrice>,
     ) -> Result<BarHistory, CallError> {
         self.imports.list_new_peers().await;
-        let is_imported = |price: &BarPrice| self.quotes.imported.get(&SeriesName::new(symbol, *price)).is_some();
+        let is_imported =
+            |price: &BarPrice| self.quotes.charts.imported.get(&SeriesName::new(symbol, *price)).is_some();
         let mut history = self.live_history(symbol, query, price).await?;
         // A new owner may not know the imported series yet, and the bars of a quiet symbol are only in the stores.
         let is_guess = price.is_none() && history.day.is_none() && !is_imported(&history.price);
@@ -86,7 +85,7 @@ impl BarArchive {
         query: BarsQuery,
         history: &mut BarHistory,
     ) -> Result<(), CallError> {
-        let Some(other) = self.quotes.other_past(symbol, history.price).await else { return Ok(()) };
+        let Some(other) = self.quotes.charts.other_past(symbol, history.price).await else { return Ok(()) };
         let own = std::mem::take(&mut history.bars);
         let from = own.iter().next().filter(|_| own.len() >= query.limit).map(|bar| bar.start).or(query.from);
         self.add_imported(&SeriesName::new(symbol, other), BarsQuery { from, ..query }, history).await?;
@@ -148,7 +147,8 @@ impl BarArchive {
         missing: &mut MissingRows,
     ) -> (ImportedSeries, i64) {
         let mut series = ImportedSeries::new(interval);
-        let mut end = self.quotes.imported.get(name).map_or(i64::MIN, |it| it.ends[interval.index()]).min(time.end);
+        let mut end =
+            self.quotes.charts.imported.get(name).map_or(i64::MIN, |it| it.ends[interval.index()]).min(time.end);
         let mut limit = ImportedSeries::rows_for(bars).min(ROWS_MAX);
         while time.start < end && series.count_before(time.end) < bars {
             let query = RowsQuery { name: name.clone(), interval, time: time.start..end, limit };

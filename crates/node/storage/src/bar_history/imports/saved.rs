@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use futures_util::{FutureExt as _, TryStreamExt as _, future::BoxFuture};
-use tickwire_market::{Symbol, bars::key_prefixes};
+use tickwire_bars::key_prefixes;
+use tickwire_market::Symbol;
 use tickwire_runtime::saved_rows::SavedRows;
 use tickwire_store::{Change, Entry, Store, StoreError, StoreStamp};
 
@@ -43,9 +44,9 @@ impl SavedRows for ImportRows {
     }
 
     fn forget(&self, symbol: &Symbol, removal: u64) {
-        for name in self.0.quotes.imported.remove(symbol, removal) {
+        for name in self.0.quotes.charts.imported.remove(symbol, removal) {
             self.0.unload(&name);
-            self.0.quotes.market.set_kept(symbol, self.0.quotes.imported.has(symbol));
+            self.0.quotes.market.set_kept(symbol, self.0.quotes.charts.imported.has(symbol));
             let prefixes = self.rows_of(symbol);
             self.0.unsaved.lock().retain(|key, _| !prefixes.iter().any(|prefix| key.starts_with(prefix)));
         }

@@ -2,7 +2,8 @@
 
 use std::hash::{BuildHasher as _, RandomState};
 
-use tickwire_market::{BarImport, Symbol};
+use tickwire_bars::BarImport;
+use tickwire_market::Symbol;
 use tickwire_store::Entry;
 use tokio::sync::{Mutex, Semaphore, SemaphorePermit, oneshot};
 

@@ -4,7 +4,8 @@ use std::ops::Range;
 
 use bytes::{Bytes, BytesMut};
 use prost::Message as _;
-use tickwire_market::{BarImport, ImportCounts, bars::Interval};
+use tickwire_bars::{BarImport, ImportCounts, Interval};
+use tickwire_history::charts::SeriesName;
 use tickwire_proto::mesh::{
     v1 as pb,
     v1::server_import_request::{Body, Read, Save},
@@ -14,7 +15,6 @@ use tickwire_pubsub::{
     requests::{Request, write_message},
 };
 use tickwire_store::Entry;
-use tickwire_topics::quotes::SeriesName;
 
 use super::ImportError;
 use crate::persistence::wire::{rows_from_wire, rows_to_wire};

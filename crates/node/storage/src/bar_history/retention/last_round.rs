@@ -3,7 +3,7 @@
 use std::{io, path::Path, time::Duration};
 
 use serde::{Deserialize, Serialize};
-use tickwire_market::bars::BarAges;
+use tickwire_bars::BarAges;
 
 const FILE: &str = "retention.json";
 

@@ -4,10 +4,10 @@ use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 use prost::Message as _;
-use tickwire_market::{ImportedRow, ImportedSeries, bars::Interval};
+use tickwire_bars::{ImportedRow, ImportedSeries, Interval};
+use tickwire_history::charts::{Imported, SeriesName};
 use tickwire_proto::mesh::v1 as pb;
 use tickwire_store::{Entry, KeyRange, StoreStamp};
-use tickwire_topics::quotes::{Imported, SeriesName};
 
 pub(crate) const PREFIX: &[u8] = b"imports/";
 

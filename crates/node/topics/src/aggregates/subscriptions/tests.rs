@@ -1,8 +1,5 @@
-use tickwire_market::{
-    Decimal,
-    bars::{Bar, BarsAnswer, Interval},
-    statistics::Statistics,
-};
+use tickwire_bars::{Bar, BarsAnswer, Interval};
+use tickwire_market::{Decimal, statistics::Statistics};
 
 use super::*;
 

@@ -1,9 +1,7 @@
 use proptest::prelude::*;
 use prost::Message as _;
-use tickwire_market::{
-    PublisherMark, Source,
-    bars::{Amount, Bar, TradeBar},
-};
+use tickwire_bars::{Amount, Bar, TradeBar};
+use tickwire_market::{PublisherMark, Source};
 use tickwire_proto::v1 as proto;
 
 use super::*;

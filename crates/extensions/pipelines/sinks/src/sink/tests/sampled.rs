@@ -3,10 +3,10 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use parking_lot::Mutex;
-use tickwire_market::{
-    Latest, State, Status, Symbol,
-    bars::{AcceptedPeriod, AnyBar, Bar, BarPrice, BarsAnswer, BarsQuery, Interval, SeriesAnswer, TradeTotals},
+use tickwire_bars::{
+    AcceptedPeriod, AnyBar, Bar, BarPrice, BarsAnswer, BarsQuery, Interval, SeriesAnswer, TradeTotals,
 };
+use tickwire_market::{Latest, State, Status, Symbol};
 use tickwire_pubsub::Stamp;
 
 use super::*;

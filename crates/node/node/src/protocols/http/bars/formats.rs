@@ -1,6 +1,6 @@
 //! Writes bars as JSON, as CSV, or as binary records.
 
-use std::{fmt, fmt::Write as _};
+use std::fmt::{self, Write as _};
 
 use axum::{
     body::Body,
@@ -10,11 +10,9 @@ use axum::{
 use bytes::Bytes;
 use jiff::Timestamp;
 use serde_json::json;
-use tickwire_market::{
-    Symbol,
-    bars::{AnyBar, Bar, BarPrice, BarRecords, CompactBars, Interval},
-};
-use tickwire_storage::bar_history::BarHistory;
+use tickwire_bars::{AnyBar, Bar, BarPrice, BarRecords, CompactBars, Interval};
+use tickwire_history::charts::BarHistory;
+use tickwire_market::Symbol;
 use tickwire_topics::{aggregates::payload, reading::with_delay};
 use tokio::sync::SemaphorePermit;
 

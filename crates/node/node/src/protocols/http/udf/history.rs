@@ -9,14 +9,12 @@ use axum::{
 };
 use serde::Deserialize;
 use serde_json::json;
-use tickwire_market::{
-    Decimal, LatestError, Symbol,
-    bars::{AnyBar, Bar, BarPrice, BarsQuery, Interval, TradeTotals},
-    calendar::MarketHours,
-};
+use tickwire_bars::{AnyBar, Bar, BarPrice, BarsQuery, Interval, TradeTotals};
+use tickwire_calendar::MarketHours;
+use tickwire_history::charts::BarHistory;
+use tickwire_market::{Decimal, LatestError, Symbol};
 use tickwire_pubsub::{RequestError, json::append_members, requests::CallError};
 use tickwire_runtime::telemetry::truncated;
-use tickwire_storage::bar_history::BarHistory;
 use tickwire_topics::reading::with_delay;
 
 use super::{
@@ -124,7 +122,7 @@ async fn read_chart(
 ) -> Result<BarHistory, HttpProblem> {
     // An edge node does not know which series have imports.
     if let Some(price) = price
-        && (state.market.upstream().is_some() || state.quotes.other_imported(symbol, price).is_some())
+        && (state.market.upstream().is_some() || state.quotes.charts.other_imported(symbol, price).is_some())
     {
         let default = read_history(state, symbol, query, None).await?;
         if default.price == price {

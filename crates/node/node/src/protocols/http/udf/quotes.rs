@@ -10,10 +10,9 @@ use futures_util::{StreamExt as _, stream};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use tickwire_auth::Principal;
+use tickwire_bars::{Amount, BarPrice};
 use tickwire_market::{
-    Decimal, Instrument, LatestError, State as QuoteState, Symbol, TradingDay, TradingDays,
-    bars::{Amount, BarPrice},
-    statistics::Statistics,
+    Decimal, Instrument, LatestError, State as QuoteState, Symbol, TradingDay, TradingDays, statistics::Statistics,
 };
 use tickwire_topics::{
     quotes::{Prices, SymbolStatistics},

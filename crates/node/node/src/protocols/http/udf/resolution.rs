@@ -1,6 +1,6 @@
 //! The names that the protocol has for intervals: `1S` for a second, `5` for five minutes, `1D` for a day.
 
-use tickwire_market::bars::Interval;
+use tickwire_bars::Interval;
 use tickwire_runtime::telemetry::truncated;
 
 use super::invalid;

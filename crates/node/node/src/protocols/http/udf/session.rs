@@ -1,9 +1,9 @@
 //! The sessions of a symbol in the form of the protocol: `0930-1600` in the time zone of the market.
 
 use serde_json::{Value, json};
-use tickwire_market::calendar::{MarketHours, Session, SessionChange};
+use tickwire_calendar::{MarketHours, Session, SessionChange};
 
-use super::{resolution, resolution::Unit};
+use super::resolution::{self, Unit};
 
 /// The session of a symbol that is always traded.
 pub(super) const ALWAYS: &str = "24x7";

@@ -9,11 +9,9 @@ use axum::{
 use futures_util::future::try_join;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use tickwire_market::{
-    Decimal, Instrument, LatestError, Moment, Symbol,
-    bars::{Amount, BarPrice, BarsQuery, Interval},
-};
-use tickwire_storage::bar_history::BarHistory;
+use tickwire_bars::{Amount, BarPrice, BarsQuery, Interval};
+use tickwire_history::charts::BarHistory;
+use tickwire_market::{Decimal, Instrument, LatestError, Moment, Symbol};
 use tickwire_topics::{quotes::Prices, reading::Version};
 
 use super::{
@@ -24,8 +22,8 @@ use super::{
         quotes::{json_response, owner_unreachable, unknown_symbol},
         search::{Search, unquoted_symbols},
     },
-    UdfError, params, required, resolution,
-    resolution::Unit,
+    UdfError, params, required,
+    resolution::{self, Unit},
     series, session,
 };
 use crate::{
@@ -141,11 +139,11 @@ pub(in super::super) async fn symbol(
 
 /// The series whose chart has both the imported bars and the live bars, if only one has them.
 async fn price_with_imports(state: &Node, symbol: &Symbol) -> Option<BarPrice> {
-    let imported = &state.quotes.imported;
+    let imported = &state.quotes.charts.imported;
     if !imported.has(symbol) {
         return None;
     }
-    state.quotes.only_live_price(symbol).await.or_else(|| imported.only_price(symbol))
+    state.quotes.charts.only_live_price(symbol).await.or_else(|| imported.only_price(symbol))
 }
 
 /// The newest hours of a series, or its days if only these were imported.
