@@ -116,6 +116,8 @@ pub(crate) struct Ledger {
     epoch_start: u64,
     lineage: Lineage,
     records: Records,
+    /// When the record before the first one was accepted. 0 if that is not known.
+    before_us: i64,
     /// When the last record was accepted.
     accepted_us: i64,
     /// The number of the newest record of each trade with an id.
@@ -500,6 +502,7 @@ impl Ledger {
     pub(crate) fn forget(&mut self, count: usize) {
         for seq in (self.before() + 1..).take(count) {
             let Some(record) = self.records.pop_oldest() else { break };
+            self.before_us = record.booked_us();
             self.forgotten.add(&record);
             if let Some(by_time) = self.by_time.get_mut().filter(|it| it.get(&record.order()) == Some(&seq)) {
                 by_time.remove(&record.order());

@@ -14,6 +14,8 @@ pub(crate) struct TradeRun {
     /// The number of the last record before this epoch. Numbers continue in a new epoch.
     pub(super) epoch_start: u64,
     pub(crate) records: Vec<TradeRecord>,
+    /// When the record before the first one was accepted. 0 if that is not known.
+    pub(super) before_us: i64,
     /// Covers all earlier trades.
     pub(super) horizon: Horizon,
     /// `None` in what releases up to 0.7.0 have sent or saved.
@@ -80,6 +82,7 @@ impl TradeRun {
         earlier.records.truncate(added);
         earlier.records.append(&mut self.records);
         self.records = earlier.records;
+        self.before_us = earlier.before_us;
         self.horizon = earlier.horizon;
     }
 
@@ -98,7 +101,7 @@ impl TradeRun {
         records.append(&mut later.records);
         // The logs of releases up to 0.7.0 have no horizons.
         let horizon = if self.lineage.is_some() { self.horizon } else { later.horizon };
-        *self = Self { records, horizon, ..later };
+        *self = Self { records, before_us: self.before_us, horizon, ..later };
         None
     }
 

@@ -158,6 +158,7 @@ pub(crate) fn run_to_wire(run: &TradeRun) -> pb::Trades {
         }),
         unattended_until: run.unattended_until,
         unfolded: run.unfolded,
+        before_accepted: run.before_us,
         trades: run.records.iter().map(record_to_wire).collect(),
         horizon: Some(pb::trades::Horizon { until: run.horizon.until, ahead_from, ahead_until }),
     }
@@ -179,6 +180,7 @@ pub(crate) fn run_from_wire(run: pb::Trades) -> Result<TradeRun, WireError> {
         unfolded: run.unfolded,
         head: run.head.and_then(|head| Some(Head { position: position_from_wire(head.position?), row: head.row })),
         unattended_until: run.unattended_until,
+        before_us: run.before_accepted,
         records: records.ok_or(WireError::Field("trades.trades"))?,
         horizon: Horizon { until, ahead: Some((ahead_from, ahead_until)).filter(|ahead| *ahead != (0, 0)) },
     })

@@ -281,6 +281,9 @@ pub struct Trades {
     /// so many of the last trades are not in the summary that comes with them
     #[prost(uint64, tag = "11")]
     pub unfolded: u64,
+    /// when the trade before the first one was accepted; 0 if that is not known
+    #[prost(sint64, tag = "12")]
+    pub before_accepted: i64,
 }
 /// Nested message and enum types in `Trades`.
 pub mod trades {

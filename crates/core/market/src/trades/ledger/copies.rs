@@ -51,6 +51,7 @@ impl Ledger {
         }
 
         TradeRun {
+            before_us: self.position_at(run.before()).accepted_us,
             horizon,
             lineage: Some(self.lineage),
             is_intact: self.is_intact,
@@ -108,6 +109,7 @@ impl Ledger {
         if other.before() < self.before() && self.shared_until(other) >= Some(self.before()) {
             let mut all = self.all();
             all.records.splice(..0, other.records[..position(self.before() - other.before())].iter().cloned());
+            all.before_us = other.before_us;
             all.horizon = other.horizon;
 
             let Self { tenure, committed, .. } = *self;
@@ -151,6 +153,8 @@ impl Ledger {
     pub(super) fn replace(&mut self, run: TradeRun) {
         *self = Self {
             last: Stamp { seq: run.before(), ..run.last },
+            before_us: run.before_us,
+            accepted_us: run.before_us,
             forgotten: run.horizon,
             newest_ts: run.horizon.until,
             is_live: self.is_live,

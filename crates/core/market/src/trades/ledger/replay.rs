@@ -18,13 +18,14 @@ pub(crate) struct Replayed {
 
 impl Ledger {
     /// Whether a position is in this history, and all records after it are remembered.
-    pub(crate) fn contains(&self, Position { seq, accepted_us }: Position) -> bool {
-        (self.before()..=self.last.seq).contains(&seq)
-            && self.get(seq).is_none_or(|record| record.booked_us() == accepted_us)
+    pub(crate) fn contains(&self, position: Position) -> bool {
+        let is_unknown = position.seq == self.before() && self.before_us == 0;
+        (self.before()..=self.last.seq).contains(&position.seq)
+            && (is_unknown || self.position_at(position.seq) == position)
     }
 
     pub(crate) fn position_at(&self, seq: u64) -> Position {
-        Position { seq, accepted_us: self.get(seq).map_or(0, |record| record.booked_us()) }
+        Position { seq, accepted_us: self.get(seq).map_or(self.before_us, |record| record.booked_us()) }
     }
 
     /// The latest event time of the records up to a number.
