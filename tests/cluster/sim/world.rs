@@ -370,10 +370,15 @@ impl World {
             }
         }
         let gone = self.shared.gone.lock().unwrap();
-        let is_long_gone = |node: &NodeId| gone.get(node).is_some_and(|since| since.elapsed() > self.detection_max);
+        let is_long_gone = |member: &Member| {
+            // A node that is only known from a peer counts as alive until that peer, too, is found to be gone.
+            let is_hearsay = member.state == MemberState::Joining && !member.linked;
+            let limit = if is_hearsay { 2 * self.detection_max } else { self.detection_max };
+            gone.get(&member.node).is_some_and(|since| since.elapsed() > limit)
+        };
         for node in self.shared.running_nodes.lock().unwrap().values().filter(|node| !gone.contains_key(&node.id)) {
             let view = node.members.view();
-            let ghost = view.members().iter().find(|member| is_long_gone(&member.node));
+            let ghost = view.members().iter().find(|member| is_long_gone(member));
             assert!(ghost.is_none(), "{} considers a dead node alive: {ghost:?}", node.id);
         }
     }

@@ -37,6 +37,8 @@ pub struct LedgerFacts<'a> {
     pub has_trade_in: &'a dyn Fn(Range<i64>) -> bool,
     /// The latest time of a trade that is not remembered.
     pub forgotten_until: Option<i64>,
+    /// The end of the last time in which trades may be missing.
+    pub lost_until: Option<i64>,
     /// Whether the records are from another history, so that the taps of a node have had them already.
     pub is_repeated: bool,
 }

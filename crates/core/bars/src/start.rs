@@ -73,8 +73,8 @@ pub struct Start {
     pub valid: Vec<Position>,
     /// Those of the others. Rows that have arrived since are in neither list, and wait for the next start.
     pub invalid: Vec<Position>,
-    /// Whether the ledger has taken the records of another history, whose bars must then not be added.
-    pub has_fork: bool,
+    /// The last number of the other history whose records the ledger has taken. Its bars must then not be added.
+    pub fork_end: Option<u64>,
     /// How far the stores have been read.
     pub stores: StoreProgress,
     /// The last time in which the ledger may lack trades.

@@ -189,6 +189,8 @@ pub struct RebuiltBar {
     pub(super) timed: Option<TimedBar<TradeBar>>,
     /// Whether the ledger has had any of its trades.
     pub(super) is_known: bool,
+    /// Whether it is the first bar after a loss, and so has the mark of the missing ones.
+    pub(super) follows_loss: bool,
 }
 
 impl RebuiltBar {
@@ -201,9 +203,11 @@ impl RebuiltBar {
         // No earlier version has had more changes than the ledger has had records.
         let revision = if gap { 1 } else { facts.after.seq.try_into().unwrap_or(u32::MAX) };
         let is_known = (facts.has_trade_in)(bar_at(start, interval));
+        let follows_loss = facts.lost_until.is_some_and(|until| !(facts.has_trade_in)(until.saturating_add(1)..start));
         Self {
             place,
             is_known,
+            follows_loss,
             timed: timed.map(|timed| TimedBar { bar: Bar { revision, gap, ..timed.bar }, ..timed }),
         }
     }

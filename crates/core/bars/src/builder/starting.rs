@@ -101,12 +101,13 @@ struct OtherBars {
 
 impl OtherBars {
     fn history(&self, start: &Start) -> History {
-        let is_ahead = self.positions.iter().any(|position| position.seq > start.end.seq);
+        // A fork can be longer than the ledger that has taken it, if it had forgotten some of its records.
+        let known_end = start.fork_end.filter(|_| start.lost.is_some()).unwrap_or(0).max(start.end.seq);
         if self.positions.iter().all(|position| start.valid.contains(position)) {
             History::Same
-        } else if is_ahead && !(start.has_fork && start.lost.is_some()) {
+        } else if self.positions.iter().any(|position| position.seq > known_end) {
             History::Ahead
-        } else if start.has_fork || self.has_state {
+        } else if start.fork_end.is_some() || self.has_state {
             History::Merged
         } else {
             History::Unknown
@@ -379,7 +380,7 @@ impl BarBuilder<TradeBar> {
         if has_other {
             bars.add_other(&other.bars, other.archived, history);
             bars.closing.merge(&other.closing);
-            if history == History::Ahead && start.has_fork {
+            if history == History::Ahead && start.fork_end.is_some() {
                 bars.doubt_versions(&other.bars);
             }
         }
@@ -390,7 +391,8 @@ impl BarBuilder<TradeBar> {
         }
         let has_new_stale = bars.rebuild_stale(&start.rebuilt);
         let is_whole = bars.fold.is_exact && !bars.fold.is_united && bars.fold.lost.is_none();
-        if history == History::Merged || (history == History::Same && is_whole) {
+        // Without a fork, a larger version has later trades, of which the ledger is about to hear.
+        if history == History::Merged || (history == History::Same && is_whole && start.fork_end.is_some()) {
             bars.outrank(&other.bars, start.now_us);
         }
 

@@ -222,7 +222,7 @@ impl SymbolBars<TradeBar> {
             for other in others {
                 let own = self.series[index].timed_at(other.start()).filter(|own| {
                     self.can_change(index, own.bar.start)
-                        && self.fold.stale.get(&(Interval::ALL[index], own.bar.start)) <= Some(&Staleness::Doubt)
+                        && self.fold.stale.get(&(Interval::ALL[index], own.bar.start)) <= Some(&Staleness::Prices)
                 });
                 if let Some((own, later)) = own.and_then(|own| Some((own, prevailing(own.whole(), other)?))) {
                     self.change_bar(index, other.start(), |_| TimedBar {

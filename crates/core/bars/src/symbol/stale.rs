@@ -65,13 +65,16 @@ impl SymbolBars<TradeBar> {
     pub(crate) fn rebuild_stale(&mut self, rebuilt: &[RebuiltBar]) -> bool {
         self.series();
         let mut left = 0;
-        for RebuiltBar { place, timed, is_known } in rebuilt {
+        for RebuiltBar { place, timed, is_known, follows_loss } in rebuilt {
             let Some(staleness) = self.fold.stale.get(place).copied() else { continue };
             let may_lack_trades = self.fold.lost.is_some_and(|lost| place.1 <= lost.until);
             match *timed {
                 // The ledger may not have got the trades of that history yet.
                 Some(timed) if staleness == Staleness::Doubt && timed.totals.trades == 0 && !is_known => {}
-                Some(timed) if !timed.bar.gap && !may_lack_trades => self.replace_stale(*place, timed, staleness),
+                Some(mut timed) if !timed.bar.gap && !may_lack_trades => {
+                    timed.bar.gap = *follows_loss && staleness != Staleness::Prices;
+                    self.replace_stale(*place, timed, staleness);
+                }
                 _ if staleness == Staleness::Doubt => {}
                 _ if staleness == Staleness::Prices && self.merge_prices(*place) => {}
                 part if self.fold.is_complete => self.mark_stale(*place, part),

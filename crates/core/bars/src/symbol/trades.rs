@@ -88,7 +88,9 @@ impl<B: SeriesBar> SymbolBars<B> {
         let has_store = self.series[0].overflow.has_store();
         let is_minute_unknown = !self.series[Interval::Minute.index()].knows(starts[Interval::Minute.index()]);
         let is_minute_spared = is_minute_unknown && (may_wait || (!has_store && changing[Interval::Day.index()]));
-        if !(is_applicable || may_wait) || !(changing[Interval::Minute.index()] || is_minute_spared) {
+        // A bar from another history may have had this change already. The ledger then builds it again.
+        let may_rebuild = trade.role == TradeRole::Removed && self.fold.stale.len() < STALE_MAX;
+        if !(is_applicable || may_wait || may_rebuild) || !(changing[Interval::Minute.index()] || is_minute_spared) {
             return Applied::Late;
         }
 

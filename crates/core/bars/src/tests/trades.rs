@@ -116,6 +116,7 @@ impl Owner {
                 all.into_iter().map(|trade| (*trade, None)).collect()
             },
             forgotten_until: None,
+            lost_until: None,
             is_repeated: false,
         };
 
@@ -146,7 +147,7 @@ impl Owner {
             head: None,
             valid: candidates.positions().collect(),
             invalid: Vec::new(),
-            has_fork: false,
+            fork_end: None,
             stores,
             lost: None,
             interruption: None,

@@ -78,7 +78,7 @@ impl Aggregator {
             valid,
             invalid,
             stores,
-            has_fork: ledger.has_fork(),
+            fork_end: ledger.fork_end(),
             lost: None,
             interruption: None,
             notes: Vec::new(),
@@ -95,10 +95,10 @@ impl Aggregator {
         if let Some(key) = key {
             let first = self.trades.at(key).ledger.before();
             let lacks_records = choice == Choice::Unite && candidates.positions().any(|it| it.seq < first);
-            start.interruption = self.take_interruption(key, lacks_records, now);
+            start.interruption = self.take_interruption(slot, key, lacks_records, now);
             let ledger = &mut self.trades.at(key).ledger;
             // Nothing tells which trades the bars of several histories have.
-            if choice == Choice::Unite && ledger.has_fork() && candidates.positions().next().is_some() {
+            if choice == Choice::Unite && start.fork_end.is_some() && candidates.positions().next().is_some() {
                 ledger.time_since_branch().into_iter().for_each(|time| ledger.lose(time));
             }
             start.lost = ledger.lost();
@@ -111,7 +111,7 @@ impl Aggregator {
 
     /// Where a ledger may lack trades. It counts as intact from now on, because its bars get their mark.
     /// `lacks_records` says that those between the last head and the ledger are in no bar.
-    fn take_interruption(&mut self, key: usize, lacks_records: bool, now: Moment) -> Option<Interruption> {
+    fn take_interruption(&mut self, slot: u32, key: usize, lacks_records: bool, now: Moment) -> Option<Interruption> {
         let SymbolTrades { ledger, standing, .. } = self.trades.at(key);
         if std::mem::replace(&mut ledger.is_intact, true) && !lacks_records {
             return None;
@@ -135,6 +135,7 @@ impl Aggregator {
         {
             let around = LostTime::around(ts);
             ledger.lose(LostTime { until: around.until.min(now.unix_us.max(ts)), ..around });
+            self.mark_traded_day(slot, ts, now);
         }
         Some(Interruption { before_ts, after_ts })
     }
@@ -183,6 +184,7 @@ fn replay(
         remembered: &|time| ledger.trades_in(time).collect(),
         has_trade_in: &|time| ledger.has_trade_in(time),
         forgotten_until: ledger.forgotten_until(),
+        lost_until: ledger.lost().map(|lost| lost.until),
         is_repeated: true,
     };
     take(&trades, &facts);

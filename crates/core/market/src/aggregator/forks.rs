@@ -279,7 +279,7 @@ impl Aggregator {
         self.mark_traded_day(slot, time.unwrap_or(until), now);
     }
 
-    fn mark_traded_day(&mut self, slot: u32, ts: i64, now: Moment) {
+    pub(super) fn mark_traded_day(&mut self, slot: u32, ts: i64, now: Moment) {
         let day = &mut self.symbols[slot as usize].day;
         let trading_day = day.session.nearest_day(ts);
         day.summary.note_missing(BarPrice::Trade, trading_day, ts, now.unix_us);

@@ -273,6 +273,7 @@ impl Aggregator {
                 remembered: &|time| ledger.trades_in(time).collect(),
                 has_trade_in: &|time| ledger.has_trade_in(time),
                 forgotten_until: ledger.forgotten_until(),
+                lost_until: ledger.lost().map(|lost| lost.until),
                 is_repeated: *is_resubmitted,
             };
             tap(&trades, &facts);

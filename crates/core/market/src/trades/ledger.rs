@@ -158,8 +158,7 @@ impl Ledger {
         self.committed = 0;
         self.lineage = self.next_lineage(tenure.epoch);
         if self.tenure.replace(tenure).is_none() {
-            self.lineage.branch = self.lineage.inherited;
-            self.lineage.inherited_ts = self.newest_ts;
+            self.note_branch();
         }
         if self.last.seq == 0 || !mutated(TradeMutation::EpochContinuedAfterCrash) {
             // A node can own a symbol twice within one epoch, so the handovers tell the two periods apart.
@@ -172,6 +171,12 @@ impl Ledger {
     fn next_lineage(&self, epoch: Epoch) -> Lineage {
         let patched = if self.is_intact { self.lineage.patched } else { epoch.clock };
         Lineage { inherited: self.newest(), patched, ..self.lineage }
+    }
+
+    /// Notes that the former owner may have further records after the inherited ones.
+    fn note_branch(&mut self) {
+        self.lineage.branch = self.lineage.inherited;
+        self.lineage.inherited_ts = self.newest_ts;
     }
 
     /// Makes it a copy, because its symbol has left this node.

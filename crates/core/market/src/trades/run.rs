@@ -1,6 +1,6 @@
 //! A part of a ledger on its way to another node, to a store or to a reader.
 
-use tickwire_bars::{Head, LostTime};
+use tickwire_bars::{Head, LostTime, Position};
 use tickwire_pubsub::{Epoch, Stamp};
 
 use super::{Horizon, TradeRecord};
@@ -134,6 +134,12 @@ impl TradeRun {
     /// The record with a number.
     pub(super) fn get(&self, seq: u64) -> Option<&TradeRecord> {
         self.records.get(usize::try_from(seq.checked_sub(self.before() + 1)?).ok()?)
+    }
+
+    /// The position of one of its records or of the one before them, if the run knows it.
+    pub(super) fn position_at(&self, seq: u64) -> Option<Position> {
+        let accepted_us = self.get(seq).map_or(self.before_us, TradeRecord::booked_us);
+        (accepted_us != 0).then_some(Position { seq, accepted_us })
     }
 
     /// The number before the first record.

@@ -126,7 +126,7 @@ impl Ledger {
     pub(super) fn shared_until(&self, run: &TradeRun) -> Option<u64> {
         let from = self.before().max(run.before());
         let until = self.last.seq.min(run.last.seq);
-        if from > until {
+        if from > until || run.position_at(from).is_some_and(|position| !self.contains(position)) {
             return None;
         }
 

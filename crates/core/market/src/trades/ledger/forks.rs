@@ -53,6 +53,10 @@ impl Ledger {
 
         // Readers must not take the other records for new ones.
         self.lineage = self.next_lineage(former.last.epoch);
+        if origin == RunOrigin::Database && former.last.seq == former.epoch_start {
+            // A takeover has found a later save, whose owner may have gone on.
+            self.note_branch();
+        }
         self.last.epoch = Epoch { node: former.last.epoch.node.wrapping_add(1), ..former.last.epoch };
         self.epoch_start = self.last.seq;
         self.tenure = tenure;
@@ -60,9 +64,9 @@ impl Ledger {
         Fork { adopted_until: Some(self.epoch_start), ..self.resubmit(former, Some(own_after)) }
     }
 
-    /// Whether it has taken the records of another history.
-    pub(crate) fn has_fork(&self) -> bool {
-        self.lineage.merged.seq > 0
+    /// The last number of the other history whose records it has taken.
+    pub(crate) fn fork_end(&self) -> Option<u64> {
+        Some(self.lineage.merged.seq).filter(|seq| *seq > 0)
     }
 
     /// Whether a run has acknowledged records that this history cannot have inherited, and has not taken yet.
@@ -112,7 +116,8 @@ impl Ledger {
     /// Whether this history began from nothing after the end of a run, as when trades arrive before the store is loaded.
     fn has_begun_after(&self, run: &TradeRun) -> bool {
         let times = self.get(1).zip(run.records.last()).map(|(first, last)| (first.accepted_us, last.booked_us()));
-        self.lineage.branch.seq == 0 && times.is_some_and(|(first_us, last_us)| last_us <= first_us)
+        let is_unrelated = self.lineage.branch.seq == 0 && !self.is_parent_of(run);
+        is_unrelated && times.is_some_and(|(first_us, last_us)| last_us <= first_us)
     }
 
     /// This history stays if it can, because the bars in memory continue it.
