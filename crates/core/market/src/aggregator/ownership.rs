@@ -349,7 +349,7 @@ impl Aggregator {
         }
 
         match replica.take_ledger() {
-            Some(copy) => self.merge_trades(copy, self.recovery.store_origin(), now),
+            Some(copy) => self.merge_trades(copy, self.recovery.store_origin(&replica.symbol), now),
             None => self.refresh_summary(&replica),
         }
         self.keep_replica(replica);
@@ -365,7 +365,7 @@ impl Aggregator {
         out: &mut Publications<'_>,
     ) -> Option<(NodeId, SymbolReplica)> {
         if let Some(copy) = replica.ledger() {
-            self.merge_trades(copy, self.recovery.store_origin(), now);
+            self.merge_trades(copy, self.recovery.store_origin(&replica.symbol), now);
         }
         if let Some(&slot) = self.index.get(&replica.symbol) {
             self.merge_into_own(slot, replica, now, out);

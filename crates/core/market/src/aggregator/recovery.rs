@@ -67,8 +67,14 @@ pub(super) struct Recovery {
 }
 
 impl Recovery {
-    pub(super) fn store_origin(&self) -> RunOrigin {
-        if self.has_shared_store { RunOrigin::Database } else { RunOrigin::Folder }
+    pub(super) fn store_origin(&self, symbol: &Symbol) -> RunOrigin {
+        if !self.has_shared_store {
+            RunOrigin::Folder
+        } else if self.is_unloaded() || self.is_unread(symbol) {
+            RunOrigin::Database
+        } else {
+            RunOrigin::Rival
+        }
     }
 
     #[inline]

@@ -84,7 +84,7 @@ impl Aggregator {
         (self.epoch, self.tag, self.reopened) = (epoch, epoch.tag(), true);
         for mut value in values {
             if let Some(copy) = value.take_ledger() {
-                self.merge_trades(copy, self.recovery.store_origin(), now);
+                self.merge_trades(copy, self.recovery.store_origin(&value.symbol), now);
             }
             let Some(&slot) = self.index.get(&value.symbol) else {
                 let symbol = value.symbol.clone();

@@ -56,8 +56,10 @@ pub(crate) enum RunOrigin {
     Node,
     /// A saved value, which may have only the newest trades.
     Folder,
-    /// The same from a database, to which the other side of a partition may be saving.
+    /// The same from a database, as the last owner has left it.
     Database,
+    /// A later save to that database, as by the other side of a partition.
+    Rival,
 }
 
 /// The remembered trades of a symbol, with the summary that counts them.

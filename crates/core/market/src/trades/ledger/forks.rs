@@ -126,6 +126,11 @@ impl Ledger {
             return false;
         }
 
+        // Both sides of a partition can save to one database. The trades of the other side come when it has healed.
+        if origin == RunOrigin::Rival && self.is_live && self.is_intact {
+            return false;
+        }
+
         // A save of the last owner can be ahead of its keeper, but only by records that were never acknowledged.
         let adds_unacknowledged =
             self.is_live && self.is_intact && !run.is_intact && run.newest().epoch == self.newest().epoch;
@@ -138,14 +143,6 @@ impl Ledger {
             (run.is_intact || !self.is_intact) && shared == Some(self.last.seq) && run.last.seq > self.last.seq;
         if is_continued || (is_foreign && self.has_begun_after(run)) {
             return true;
-        }
-
-        // Both sides of a partition can save to one database. The trades of the other side come when it has healed.
-        let since_branch = |seq: u64| seq.saturating_sub(self.lineage.branch.seq);
-        let is_mostly_unknown = self.lineage.patched > lineage_of(run).patched
-            && since_branch(run.last.seq) > 2 * since_branch(self.last.seq);
-        if origin == RunOrigin::Database && self.is_live && self.is_intact && !is_mostly_unknown && shared.is_none() {
-            return false;
         }
 
         let is_longer = run.last.seq > self.last.seq;
