@@ -254,6 +254,21 @@ fn newest_version_of_a_part_is_added_to_the_earlier_part() {
 }
 
 #[test]
+fn bars_of_another_history_do_not_fit_before_the_first_record() {
+    saved_in_folders(7_022);
+}
+
+#[test]
+fn outdated_ledger_does_not_shrink_a_saved_bar() {
+    run(7_064, Storage::Folders, Hardship::AnyTime);
+}
+
+#[test]
+fn rebuilt_bar_keeps_the_mark_of_the_missing_ones() {
+    run(7_126, Storage::Folders, Hardship::AnyTime);
+}
+
+#[test]
 fn simulator_finds_each_mutation_of_history() {
     check_found(FOUND, HistoryMutation::ALL);
 }

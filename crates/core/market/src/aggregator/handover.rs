@@ -158,7 +158,12 @@ impl Aggregator {
         let is_past = directory
             .claim_of(&symbol)
             .is_some_and(|claim| (claim.epoch, claim.handovers) > (handover.newest.stamp.epoch, handover.handovers));
-        if is_past || self.index.contains_key(&symbol) {
+        let is_own = self.index.contains_key(&symbol);
+        if is_past || is_own {
+            if !is_own {
+                // That node may have been on the other side of a partition, and then lacks these trades.
+                self.offer_fork(&symbol);
+            }
             self.merge_replica(handover.newest, now, out);
             return;
         }

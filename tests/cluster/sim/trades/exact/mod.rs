@@ -266,6 +266,16 @@ pub(super) fn partitions(seed: u64) -> u64 {
     run(seed, setup, 2, async |run| run.partition().await)
 }
 
+fn partition_with_one_database(seed: u64) -> u64 {
+    let setup = Setup { demand: Demand::Marked, ..Setup::cluster(seed, Storage::Shared) };
+    run(seed, setup, 1, async |run| run.partition().await)
+}
+
+fn partition_beyond_the_ledgers(seed: u64) -> u64 {
+    let setup = Setup { remembered: 60, demand: Demand::Marked, ..Setup::cluster(seed, any_storage(seed)) };
+    run(seed, setup, 1, async |run| run.partition().await)
+}
+
 fn double_faults(seed: u64) -> u64 {
     let setup = Setup { demand: Demand::Marked, ..Setup::cluster(seed, any_storage(seed)) };
     run(seed, setup, 2, async |run| run.double_fault().await)
@@ -304,21 +314,53 @@ fn any_seed_trades_of_both_sides_of_a_partition_count_once() {
 /// A side without a copy of the trades continues from the saved value, and refuses late ones.
 #[test]
 fn any_seed_partition_with_one_database_is_exact_or_marked() {
-    try_all(|seed| {
-        let setup = Setup { demand: Demand::Marked, ..Setup::cluster(seed, Storage::Shared) };
-        run(seed, setup, 1, async |run| run.partition().await)
-    });
+    try_all(partition_with_one_database);
 }
 
 #[test]
 fn any_seed_partition_beyond_the_ledgers_is_marked() {
-    try_all(|seed| {
-        let setup = Setup { remembered: 60, demand: Demand::Marked, ..Setup::cluster(seed, any_storage(seed)) };
-        run(seed, setup, 1, async |run| run.partition().await)
-    });
+    try_all(partition_beyond_the_ledgers);
 }
 
 #[test]
 fn any_seed_losses_by_two_faults_at_once_are_marked() {
     try_all(double_faults);
+}
+
+#[test]
+fn bars_ahead_of_the_ledger_are_not_added_before_their_records() {
+    partitions(7_145);
+}
+
+#[test]
+fn cancellation_counts_although_a_bar_of_the_other_side_has_had_it() {
+    partitions(6_005);
+}
+
+#[test]
+fn ledgers_that_agree_in_one_record_are_still_two_histories() {
+    partitions(200_042);
+}
+
+#[test]
+fn bar_with_doubtful_prices_prevails_over_that_of_the_other_side() {
+    partitions(200_046);
+}
+
+#[test]
+fn owner_does_not_continue_from_the_saves_of_the_other_side() {
+    partition_with_one_database(6_023);
+    partition_with_one_database(100_038);
+    partition_beyond_the_ledgers(100_019);
+    partition_beyond_the_ledgers(210_083);
+}
+
+#[test]
+fn trades_of_a_refused_handover_reach_the_owner() {
+    partition_with_one_database(210_011);
+}
+
+#[test]
+fn day_gets_the_mark_of_its_bars() {
+    double_faults(100_029);
 }
