@@ -259,6 +259,11 @@ fn bars_of_another_history_do_not_fit_before_the_first_record() {
 }
 
 #[test]
+fn ledger_with_a_loss_continues_with_a_later_save() {
+    saved_in_folders(220_037);
+}
+
+#[test]
 fn outdated_ledger_does_not_shrink_a_saved_bar() {
     run(7_064, Storage::Folders, Hardship::AnyTime);
 }

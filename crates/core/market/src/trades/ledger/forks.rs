@@ -132,8 +132,9 @@ impl Ledger {
         }
 
         // A save of the last owner can be ahead of its keeper, but only by records that were never acknowledged.
-        let adds_unacknowledged =
-            self.is_live && self.is_intact && !run.is_intact && run.newest().epoch == self.newest().epoch;
+        let is_patched = self.lineage.patched > lineage_of(run).patched;
+        let is_keepers_copy = self.is_live && self.is_intact && !is_patched;
+        let adds_unacknowledged = is_keepers_copy && !run.is_intact && run.newest().epoch == self.newest().epoch;
         let is_old_copy = self.is_intact && shared == Some(run.last.seq) && run.last.seq < self.epoch_start;
         if is_old_copy || (adds_unacknowledged && shared == Some(self.last.seq)) {
             return false;
@@ -148,7 +149,7 @@ impl Ledger {
         let is_longer = run.last.seq > self.last.seq;
         let remembers_own = shared.is_some() || self.before() <= self.fork_of(run).min(self.epoch_start);
         let is_run_patched = lineage_of(run).patched > self.lineage.patched;
-        if self.lineage.patched > lineage_of(run).patched {
+        if is_patched {
             return (run.is_intact && remembers_own) || (is_foreign && is_longer);
         }
 
