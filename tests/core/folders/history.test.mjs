@@ -115,8 +115,12 @@ describe("history", { concurrency: 3 }, () => {
     node.process.kill("SIGSTOP");
     fill(disk);
     node.process.kill("SIGCONT");
+    // The first commits can fit into free pages of the file.
+    const useUpFile = async () => {
+      for (const day of range(0, 20)) await node.publish(...range(0, 500).map((index) => trade(`S${index}`, day)));
+    };
+    await assert.rejects(useUpFile, /not_committed/);
     await assert.rejects(publish(node, 50, 400), /not_committed/);
-    await assert.rejects(node.publish(...range(0, 500).map((index) => trade(`S${index}`, 0))), /not_committed/);
     await says(node, /\[-\] store: .*no space left.*\n\[-\] history: .*bars are not saved/);
     assert.ok((await readiness(node)).isReady);
     await hasFaults(node, 1, { reason: "store_behind" });
