@@ -112,10 +112,14 @@ impl HttpPublisher {
         let deadline = Instant::now() + PATIENCE;
         let (status, answer) = loop {
             let (status, answer) = self.ask(&request)?;
-            if !answer.contains(r#""code":"owner_unreachable""#) || Instant::now() > deadline {
+            // Valgrind can hold a node up for so long that it refuses quotes, as after any pause.
+            let is_busy = status.starts_with("HTTP/1.1 429") && answer.contains(r#""accepted":0,"#);
+            if !(is_busy || answer.contains(r#""code":"owner_unreachable""#)) || Instant::now() > deadline {
                 break (status, answer);
             }
-            println!("# an owner was late, so a batch is sent again");
+            println!("# a node was late, so a batch is sent again");
+            #[expect(clippy::disallowed_methods, reason = "this client has no runtime")]
+            std::thread::sleep(std::time::Duration::from_millis(200));
         };
 
         let taken = format!(r#""accepted":{},"#, quotes.len());
