@@ -126,8 +126,8 @@ impl Exchange {
 
 async fn trades_count_once(network: Network, cut: impl FnOnce(&Network)) {
     let folder = tempfile::tempdir().unwrap();
-    let mut plan =
-        plan(&network, 3).with(&["store.kind=embedded", "market.delay={ \"*\" = \"3s\" }", "market.attract_max=0"]);
+    let delayed = ["market.delay={ \"*\" = \"3s\" }", "auth.anonymous.read=false"];
+    let mut plan = plan(&network, 3).with(&delayed).with(&["store.kind=embedded", "market.attract_max=0"]);
     let path = |key: &str, node: usize| format!("{key}.path={}", folder.path().join(format!("{key}{node}")).display());
     plan.sets_of_each = (0..3).map(|node| vec![path("store", node), path("tick_log", node)]).collect();
     let cluster = Cluster::start(plan).await;
@@ -138,8 +138,7 @@ async fn trades_count_once(network: Network, cut: impl FnOnce(&Network)) {
         cut(&network);
         sleep(CUT).await;
         network.heal();
-        cluster.agree().await;
-        sleep(CUT / 6).await;
+        sleep(CUT / 3).await;
         exchange.is_closed.set(true);
     };
     let [first, second] = [0, 1].map(|feed| exchange.publish(feed, &cluster.nodes[FEEDS[feed]]));
