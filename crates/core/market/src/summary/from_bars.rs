@@ -200,7 +200,7 @@ impl Day {
             bar.keep_marks_of(self);
             bar.gap_us = bar.gap_us.max(gap_us);
             if let Some((prices, own)) = bar.prices.as_mut().zip(self.prices.as_ref()) {
-                prices.auction.clone_from(&own.auction);
+                prices.keep_times_of(own);
             }
         } else if is_as_recent && bar.size(is_traded) > self.size(is_traded) {
             let gap_us = bar.gap_us;
@@ -233,5 +233,18 @@ impl Day {
         prices.auction.clone_from(&own.auction);
         prices.widen(own.high);
         prices.widen(own.low);
+    }
+}
+
+impl Prices {
+    /// Takes what a bar cannot tell. Without the times, any late trade would become the close.
+    fn keep_times_of(&mut self, own: &Self) {
+        self.auction.clone_from(&own.auction);
+        if self.open == own.open {
+            self.first_ts = own.first_ts;
+        }
+        if self.close == own.close {
+            self.last_ts = own.last_ts;
+        }
     }
 }

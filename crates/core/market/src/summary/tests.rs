@@ -157,6 +157,22 @@ fn import_supplies_the_previous_close_and_leaves_the_live_day() {
 }
 
 #[test]
+fn late_trades_find_their_place_in_a_day_that_its_bar_has_repaired() {
+    let at = |seconds, price| Addition { is_newest: false, ..later(traded(1, price), seconds) };
+    let mut summary = summary_of(&[at(10, "10"), at(20, "1"), at(30, "12")]);
+    summary.remove(&at(20, "1"), &mut Vec::new());
+
+    let repaired = summary_of(&[at(10, "10"), at(30, "12")]).days(&"".parse().unwrap(), None).traded.unwrap().daily;
+    let traded = vec![tickwire_bars::DailyBar { start: 0, bar: Some(repaired), import: 0 }];
+    summary.take_bars(&DailyBars { mid: vec![], traded });
+    assert_eq!(figures(&summary), "10 12 10 12 20");
+
+    add(&mut summary, &at(25, "11"));
+    add(&mut summary, &at(5, "9"));
+    assert_eq!(figures(&summary), "9 12 9 12 40");
+}
+
+#[test]
 fn two_owners_that_continued_a_day_mark_it() {
     let common = traded(1, "10");
     let mut one = summary_of(&[common, later(traded(1, "15"), 1), later(traded(1, "14"), 2)]);
