@@ -288,8 +288,7 @@ impl Ledger {
                 && terms.effect.is_none_or(|effect| effect == earlier.effect)
                 && terms.auction.is_none_or(|auction| Some(auction) == earlier.auction)
         };
-        let earlier = self.changes.range((new.original, 0)..=(new.original, u64::MAX));
-        (is_cancelled || quote.ts().is_some()) && earlier.filter_map(|(_, seq)| self.get(*seq)).any(is_same)
+        (is_cancelled || quote.ts().is_some()) && self.changes_of(new).any(is_same)
     }
 
     /// Appends a record. Returns whether it has become the last price.
@@ -357,9 +356,26 @@ impl Ledger {
 
     /// The newest record of a trade that another ledger has.
     fn find(&self, other: &TradeRecord) -> Option<Cow<'_, TradeRecord>> {
-        self.with_id(&other.id)
-            .map(|(_, known)| known)
-            .find(|known| known.is_repeated_by(other.sent_ts(), other.last_trade()))
+        // A change has other values than its trade, so without the times of both, only the id is left.
+        let is_changed_by =
+            |known: &TradeRecord| other.action != TradeAction::New && known.sent_ts().zip(other.sent_ts()).is_none();
+        let known = self.with_id(&other.id).map(|(_, known)| known);
+        known
+            .filter(|known| is_changed_by(known) || self.is_repeated_by(known, other.sent_ts(), other.last_trade()))
+            .max_by_key(|known| (known.ts == other.ts, known.ts))
+    }
+
+    /// Whether a trade is a known one, as it is now or as it was before any of its changes.
+    fn is_repeated_by(&self, newest: &TradeRecord, ts: Option<i64>, sent: LastTrade) -> bool {
+        let mut earlier = self.get(newest.original).into_iter().chain(self.changes_of(newest));
+        let lacks_first_values = newest.original <= self.before() && ts.is_none();
+        newest.is_repeated_by(ts, sent) || lacks_first_values || earlier.any(|it| it.is_repeated_by(ts, sent))
+    }
+
+    /// The remembered corrections and cancellations of a trade.
+    fn changes_of(&self, trade: &TradeRecord) -> impl Iterator<Item = Cow<'_, TradeRecord>> {
+        let changes = self.changes.range((trade.original, 0)..=(trade.original, u64::MAX));
+        changes.filter_map(|(_, seq)| self.get(*seq))
     }
 
     /// The number of the newest record of the trade that a quote repeats or changes.
@@ -369,16 +385,23 @@ impl Ledger {
         self.index.find(self.hasher.hash_one(id), has_id).and_then(|_| self.choose_with_id(id, quote, terms))
     }
 
-    /// A change is about the latest trade with its id, except for trades long after its own time.
+    /// A change is about the trade that has its time, or has had a change with that time. Otherwise, it is about the
+    /// latest one with its id, except for trades long after its own time.
     #[cold]
     fn choose_with_id(&self, id: &str, quote: &Quote, terms: TradeTerms) -> Option<u64> {
         const LOGICAL_TS_MAX: i64 = 86_400_000 * 1_000_000;
         let until = quote.ts().map_or(i64::MAX, |ts| ts.saturating_add(ID_REUSE_US));
         let sent = quote.last().filter(|_| terms.action == TradeAction::New);
-        let known = self.with_id(id).filter(|(_, it)| sent.is_none_or(|sent| it.is_repeated_by(quote.ts(), *sent)));
+        let known =
+            self.with_id(id).filter(|(_, it)| sent.is_none_or(|sent| self.is_repeated_by(it, quote.ts(), *sent)));
         // The corrections of a trade can be numbered by a logical clock.
         let known = known.filter(|(_, it)| it.ts < until || quote.ts() < Some(LOGICAL_TS_MAX));
-        known.max_by_key(|(_, it)| (it.ts < until, it.ts)).map(|(seq, _)| seq)
+
+        let has_time = |trade: &TradeRecord| {
+            let ts = quote.ts().filter(|ts| *ts >= LOGICAL_TS_MAX);
+            quote.ts() == Some(trade.ts) || self.changes_of(trade).any(|change| Some(change.changed_ts) == ts)
+        };
+        known.max_by_key(|(_, it)| (has_time(it), it.ts < until, it.ts)).map(|(seq, _)| seq)
     }
 
     pub(super) fn get(&self, seq: u64) -> Option<Cow<'_, TradeRecord>> {

@@ -56,20 +56,14 @@ impl TradeRecord {
         (self.order().0, self.auction)
     }
 
-    /// Whether a trade with the same id is this one. Without the times of both, only the id counts.
+    /// Whether a trade with the same id is this one.
     ///
-    /// Two feeds can give one trade slightly different times. Another time together with other values is another trade,
-    /// as from a publisher that has begun to count again.
+    /// Two feeds can give one trade slightly different times. Other values without the same time are another trade, as
+    /// from a publisher that has begun to count again.
     pub(super) fn is_repeated_by(&self, ts: Option<i64>, LastTrade { price, size }: LastTrade) -> bool {
-        let Some(ts) = ts.filter(|ts| self.sent_ts().is_some_and(|own| own != *ts)) else { return true };
-        if ts.abs_diff(self.ts) >= ID_REUSE_US.unsigned_abs() {
-            return false;
-        }
-
-        let has_same_size = size.zip(self.size).is_none_or(|(one, other)| one == other);
-        let day = |ts: i64| ts.div_euclid(Interval::Day.micros());
-        let may_have_had_them = self.action == TradeAction::Correct && day(ts) == day(self.ts);
-        (price == self.price && has_same_size) || may_have_had_them
+        let distance = ts.zip(self.sent_ts()).map(|(one, other)| one.abs_diff(other));
+        let has_same_values = price == self.price && size.zip(self.size).is_none_or(|(one, other)| one == other);
+        distance == Some(0) || (has_same_values && distance < Some(ID_REUSE_US.unsigned_abs()))
     }
 
     pub(super) fn last_trade(&self) -> LastTrade {

@@ -441,6 +441,44 @@ async fn id_with_a_later_time_and_another_price_is_another_trade() {
 }
 
 #[tokio::test]
+async fn id_without_a_time_and_with_another_price_is_another_trade() {
+    let bench = Bench::new(100, 100);
+    let both = || [(5, 1), (7, 2)].map(|values| record("A", 1, None, values, |_| {}));
+    assert_eq!(bench.send(both()).await, (0, vec![]));
+    assert_eq!(bench.send(both()).await, (2, vec![]));
+    assert_eq!(bench.volume(), 3.0);
+}
+
+#[tokio::test]
+async fn id_of_a_corrected_trade_can_be_used_again() {
+    let bench = Bench::new(100, 100);
+    let reused = record("A", 1, Some(50), (7, 8), |_| {});
+    assert_eq!(bench.send([trade(1), correct(1, Some(10), (2, 2)), reused]).await, (0, vec![]));
+
+    let from_second_feed = record("A", 1, Some(2), (1, 1), |_| {});
+    assert_eq!(bench.send([from_second_feed]).await, (1, vec![]));
+    assert_eq!(bench.volume(), 10.0);
+}
+
+#[tokio::test]
+async fn change_finds_its_trade_by_the_time_although_the_id_was_used_again() {
+    const FIRST_US: i64 = 1_700_000_000_000_000;
+    let at = |seconds: i64, size, action| {
+        record("A", 1, Some(FIRST_US + seconds * 1_000_000), (5, size), |terms| terms.action = action)
+    };
+
+    let bench = Bench::new(100, 100);
+    let batch = || [at(0, 1, TradeAction::New), at(5, 1, TradeAction::Cancel), at(30, 8, TradeAction::New)];
+    assert_eq!(bench.send(batch()).await, (0, vec![]));
+    assert_eq!(bench.send(batch()).await, (3, vec![]));
+    assert_eq!(bench.volume(), 8.0);
+
+    let changed = [at(60, 16, TradeAction::New), at(30, 2, TradeAction::Correct)];
+    assert_eq!(bench.send(changed).await, (0, vec![]));
+    assert_eq!(bench.volume(), 18.0);
+}
+
+#[tokio::test]
 async fn trades_for_readers_share_the_limit_of_the_memory() {
     const BYTES_MAX: usize = 100_000;
     let bench = Bench::new(1, 1);
