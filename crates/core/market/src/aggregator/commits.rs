@@ -44,6 +44,7 @@ pub(crate) struct Append {
 pub(crate) struct SentRun {
     pub(crate) symbol: Symbol,
     tenure: Tenure,
+    before: u64,
     last: Stamp,
 }
 
@@ -163,7 +164,8 @@ impl Aggregator {
                 continue;
             }
             *budget = budget.saturating_sub(run.records.len() + RUN_RECORDS);
-            let sent = SentRun { symbol, tenure: self.symbols[slot as usize].tenure(), last: run.last };
+            let tenure = self.symbols[slot as usize].tenure();
+            let sent = SentRun { symbol, tenure, before: run.before(), last: run.last };
             runs.push((slot, sent, run));
         }
         runs
@@ -219,6 +221,12 @@ impl Aggregator {
         if ledger.is_owned_in(sent.tenure) {
             self.trades.answered(key, keeper, sent.last.seq, holds_after);
         }
+    }
+
+    /// The answer for a keeper that has got a run, but cannot say which records it has.
+    pub(crate) fn assumed_answer(&self, keeper: &Keeper, sent: &SentRun) -> Option<u64> {
+        let trades = self.trades.get_at(self.trades.key_of(&sent.symbol)?);
+        Some(trades.keepers.iter().find(|progress| progress.keeper == *keeper)?.held_with(sent.before))
     }
 
     /// Notes that the next owner has got all records of a symbol.

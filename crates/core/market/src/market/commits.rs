@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeSet,
+    pin::pin,
     sync::atomic::{AtomicBool, AtomicUsize, Ordering},
     time::Duration,
 };
@@ -15,7 +16,7 @@ use futures_util::{
 use tickwire_pubsub::{Lane, NodeId, Part};
 use tokio::{
     sync::Notify,
-    time::{Instant, sleep, sleep_until, timeout_at},
+    time::{Instant, sleep, timeout_at},
 };
 
 use super::{Market, count_rejected, forward::PartialReport, sorted};
@@ -31,10 +32,10 @@ use crate::{
 
 /// The records after which a request gets no further symbol, for each urgency. Trades that arrive in the meantime wait
 /// for the whole request.
-const RECORDS_MAX: [(Urgency, usize); 3] =
-    [(Urgency::Commit, 20_000), (Urgency::Copy, 5_000), (Urgency::Backfill, 5_000)];
+const RECORDS_MAX: [(Urgency, usize); 4] =
+    [(Urgency::Commit, 20_000), (Urgency::Copy, 5_000), (Urgency::Head, 5_000), (Urgency::Backfill, 5_000)];
 
-/// How often keepers get earlier trades.
+/// How often keepers get earlier trades, and the heads that no other request has taken along.
 const BACKFILL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The pause after a request that has confirmed nothing.
@@ -53,6 +54,24 @@ pub(super) struct Commits {
     /// Set while the store fails or does not answer. Waiting for it would then only hold up the quotes behind a trade.
     pub(super) is_log_stalled: AtomicBool,
     requests: AtomicUsize,
+}
+
+/// The runs in a request to a keeper. Those without an answer are due again when it is dropped, even by a panic.
+struct Request<'m> {
+    market: &'m Market,
+    keeper: Keeper,
+    runs: Vec<SentRun>,
+    answers: Vec<Option<u64>>,
+}
+
+impl Drop for Request<'_> {
+    fn drop(&mut self) {
+        for (index, run) in self.runs.iter().enumerate() {
+            let answer = self.answers.get(index).copied().flatten();
+            self.market.shard(&run.symbol).lock().run_answered(&self.keeper, run, answer);
+        }
+        self.market.0.commits.advanced.notify_waiters();
+    }
 }
 
 impl Market {
@@ -88,9 +107,17 @@ impl Market {
         loop {
             let advanced = commits.advanced.notified();
             let is_late = Instant::now() >= deadline;
-            trades
-                .retain(|trade| !self.shard(&trade.symbol).lock().has_committed(&trade.symbol, trade.awaited.position));
             let is_stalled = commits.is_log_stalled.load(Ordering::Relaxed);
+            let is_committed = |trade: &mut Uncommitted| {
+                self.shard(&trade.symbol).lock().has_committed(&trade.symbol, trade.awaited.position)
+            };
+
+            // The answers of all keepers wake this task, so it usually stops at the first trade that still waits.
+            if is_late || is_stalled {
+                trades.retain_mut(|trade| !is_committed(trade));
+            } else {
+                while trades.pop_if(is_committed).is_some() {}
+            }
             if trades.iter().all(|trade| trade.awaited.is_logged && is_stalled) {
                 return trades;
             }
@@ -108,24 +135,26 @@ impl Market {
     pub(super) async fn run_appends(&self) {
         let mut requests = FuturesUnordered::new();
         let mut busy = BTreeSet::new();
-        let mut backfill_at = Instant::now();
+        let mut pause = pin!(sleep(Duration::ZERO));
         loop {
             let now = Instant::now();
-            let urgency = if now >= backfill_at { Urgency::Backfill } else { Urgency::Copy };
-            for node in &self.due_nodes(urgency) - &busy {
-                busy.insert(node.clone());
-                requests.push(self.append_to(node, urgency));
-            }
-            if urgency == Urgency::Backfill {
-                backfill_at = now + BACKFILL_INTERVAL;
+            let urgency = if now < pause.deadline() { Urgency::Copy } else { Urgency::Backfill };
+            let due = &self.due_nodes(urgency) - &busy;
+            if urgency == Urgency::Backfill && !due.is_empty() {
+                pause.as_mut().reset(now + BACKFILL_INTERVAL);
             }
 
-            let has_backfill = urgency == Urgency::Copy || !self.due_nodes(Urgency::Backfill).is_empty();
+            for node in due {
+                busy.insert(node.clone());
+                requests.push(self.append_to(node, urgency.max(Urgency::Head)));
+            }
+
+            let is_paused = now < pause.deadline();
             tokio::select! {
                 biased;
                 Some(node) = requests.next() => drop(busy.remove(&node)),
                 () = self.0.budget.append_due.notified() => {}
-                () = sleep_until(backfill_at), if has_backfill => {}
+                () = &mut pause, if is_paused => {}
             }
         }
     }
@@ -138,35 +167,43 @@ impl Market {
 
     /// Sends one request with all that is at least so urgent. Returns the node when it can get the next one.
     async fn append_to(&self, node: NodeId, least: Urgency) -> NodeId {
-        let commits = &self.0.commits;
         let keeper = Keeper::Node(node.clone());
-
-        // Each shard comes first in turn, so that none can use up the budget for ever.
-        let first = commits.requests.fetch_add(1, Ordering::Relaxed) % self.0.shards.len();
-        let mut taken = Vec::new();
-        for (urgency, mut budget) in RECORDS_MAX.into_iter().take(least as usize + 1) {
-            let shards = self.0.shards.iter().cycle().skip(first).take(self.0.shards.len());
-            shards.for_each(|shard| taken.extend(shard.lock().take_appends(&keeper, urgency, &mut budget)));
+        let (runs, appends): (Vec<_>, Vec<_>) = self.take_appends(&keeper, least).into_iter().unzip();
+        if runs.is_empty() {
+            return node;
         }
 
-        let (sent, appends): (Vec<SentRun>, Vec<Append>) = taken.into_iter().unzip();
-        let answers = if appends.is_empty() { Vec::new() } else { self.send_appends(&node, appends).await };
-        for (index, sent) in sent.iter().enumerate() {
-            self.shard(&sent.symbol).lock().run_answered(&keeper, sent, answers.get(index).copied().flatten());
-        }
-        commits.advanced.notify_waiters();
+        let mut request = Request { market: self, keeper, runs, answers: Vec::new() };
+        request.answers = self.send_appends(&node, appends, &request.runs).await;
+        let has_failed = request.answers.iter().all(Option::is_none);
+        drop(request);
 
-        if !sent.is_empty() && answers.iter().all(Option::is_none) {
+        if has_failed {
             sleep(RETRY_PAUSE).await;
         }
         node
     }
 
+    fn take_appends(&self, keeper: &Keeper, least: Urgency) -> Vec<(SentRun, Append)> {
+        let mut budgets = RECORDS_MAX;
+        let mut taken = Vec::new();
+
+        // Each shard comes first in turn, so that none can use up the budget for ever.
+        let shards = &self.0.shards;
+        let first = self.0.commits.requests.fetch_add(1, Ordering::Relaxed) % shards.len();
+        for mut shard in shards.iter().cycle().skip(first).take(shards.len()).map(|shard| shard.lock()) {
+            for (urgency, budget) in &mut budgets[..=least as usize] {
+                taken.extend(shard.take_appends(keeper, *urgency, budget));
+            }
+        }
+        taken
+    }
+
     /// For each append, the number after which the node has all records. The list is empty without an answer.
-    async fn send_appends(&self, node: &NodeId, appends: Vec<Append>) -> Vec<Option<u64>> {
+    async fn send_appends(&self, node: &NodeId, appends: Vec<Append>, sent: &[SentRun]) -> Vec<Option<u64>> {
         let publisher = &self.0.publisher;
         if publisher.peers.is_last_release(node) {
-            return self.append_to_last_release(node, appends).await;
+            return self.append_to_last_release(node, &appends, sent).await;
         }
 
         // This lane keeps the order with the handovers of the same symbols.

@@ -2,7 +2,11 @@
 
 use std::{collections::BTreeMap, ops::Range, sync::atomic::Ordering, time::Duration};
 
-use futures_util::{StreamExt as _, future::join, stream};
+use futures_util::{
+    FutureExt as _, StreamExt as _,
+    future::{BoxFuture, join},
+    stream::{self, FuturesUnordered},
+};
 use tickwire_bars::HistoryShare;
 use tickwire_faults::{Unit, point};
 use tickwire_pubsub::{NodeId, ticks_every};
@@ -40,6 +44,10 @@ const HANDOVER_RETRY: Range<Duration> = Duration::from_millis(200)..Duration::fr
 
 /// The most concurrent requests for missing updates.
 const CATCH_UPS_MAX: usize = 64;
+
+fn until_cancelled<'a>(cancel: &'a CancellationToken, task: impl Future<Output = ()> + Send + 'a) -> BoxFuture<'a, ()> {
+    cancel.run_until_cancelled(task).map(drop).boxed()
+}
 
 impl Market {
     /// Marks silent symbols stale, removes expired data and updates the gauges. [`run`](Self::run) calls it regularly.
@@ -84,20 +92,23 @@ impl Market {
             on_every_node.await;
             return;
         }
-        tokio::join!(
-            on_every_node,
-            self.run_replication(&cancel),
-            cancel.run_until_cancelled(self.run_appends()),
-            cancel.run_until_cancelled(self.run_surveys()),
-            self.run_forwarding(&cancel),
-            cancel.run_until_cancelled(self.run_announcements()),
-            cancel.run_until_cancelled(self.run_resyncs()),
-            cancel.run_until_cancelled(self.run_handovers()),
-            cancel.run_until_cancelled(self.run_gap_repair()),
-            cancel.run_until_cancelled(self.run_suspected_gap_checks()),
-            cancel.run_until_cancelled(self.run_derived_transfer()),
-            cancel.run_until_cancelled(self.run_takeovers()),
-        );
+
+        // Unlike `join!`, this polls only the task that was woken.
+        let tasks = FuturesUnordered::from_iter([
+            on_every_node.map(drop).boxed(),
+            self.run_replication(&cancel).boxed(),
+            self.run_forwarding(&cancel).boxed(),
+            until_cancelled(&cancel, self.run_appends()),
+            until_cancelled(&cancel, self.run_surveys()),
+            until_cancelled(&cancel, self.run_announcements()),
+            until_cancelled(&cancel, self.run_resyncs()),
+            until_cancelled(&cancel, self.run_handovers()),
+            until_cancelled(&cancel, self.run_gap_repair()),
+            until_cancelled(&cancel, self.run_suspected_gap_checks()),
+            until_cancelled(&cancel, self.run_derived_transfer()),
+            until_cancelled(&cancel, self.run_takeovers()),
+        ]);
+        tasks.collect::<()>().await;
     }
 
     async fn run_sweeps(&self, cancel: &CancellationToken) {

@@ -26,19 +26,23 @@ pub(crate) enum Keeper {
 }
 
 /// Why a keeper must get something of a symbol. The most urgent reason comes first.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Urgency {
     /// A publisher waits.
     Commit,
-    /// The keeper is new, or lacks the head.
+    /// The keeper is new, or has missed a run.
     Copy,
+    /// It lacks the newest head, which only shortens a replay.
+    Head,
     /// It lacks earlier trades, which only duplicates and corrections need.
     Backfill,
 }
 
+const URGENCIES: usize = Urgency::Backfill as usize + 1;
+
 /// The keys of the ledgers of which a keeper must get something, for each [`Urgency`].
 #[derive(Debug, Default)]
-pub(super) struct DueLedgers(pub(super) [VecDeque<usize>; 3]);
+pub(super) struct DueLedgers(pub(super) [VecDeque<usize>; URGENCIES]);
 
 /// The trade log has got all records after a number, and none of them before a time.
 #[derive(Debug, Clone, Copy)]
@@ -60,7 +64,7 @@ pub(crate) struct Progress {
     pub(super) has_head: bool,
     pub(super) is_whole: bool,
     /// Whether the ledger is in each of its queues.
-    pub(super) is_due: [bool; 3],
+    pub(super) is_due: [bool; URGENCIES],
 }
 
 /// The keepers of one symbol. There is one, or two across zones.
@@ -77,13 +81,18 @@ impl Progress {
             logged: None,
             has_head: is_store,
             is_whole: is_store,
-            is_due: [false; 3],
+            is_due: [false; URGENCIES],
         }
     }
 
     /// The number up to which it has all records that a replay needs.
     pub(super) fn confirmed(&self, needed_after: u64) -> Option<u64> {
         self.held.filter(|(after, _)| *after <= needed_after).map(|(_, until)| until)
+    }
+
+    /// The number after which it has all records, if it has added a run after `before` to all that it has got.
+    pub(crate) fn held_with(&self, before: u64) -> u64 {
+        self.held.filter(|(_, until)| before <= *until).map_or(before, |(after, _)| after.min(before))
     }
 
     /// What it must get now. `None` if it lacks nothing of that urgency.
@@ -139,5 +148,30 @@ impl Progress {
                 self.is_whole = false;
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Quote, QuoteFields, TradeTerms, fixtures::symbol};
+
+    #[test]
+    fn keeper_that_cannot_say_what_it_has_gets_the_earlier_trades() {
+        let mut ledger = Ledger::default();
+        for id in 0..100 {
+            let fields = QuoteFields { last: "2".parse().ok(), ..QuoteFields::new(symbol("A")) };
+            let trade = Quote::new_trade(fields, Some(id.to_string().into()), TradeTerms::default()).unwrap();
+            ledger.book(&trade, TradeTerms::default(), 1).unwrap();
+        }
+
+        let mut progress = Progress::new(Keeper::Node(NodeId::new("b", 1)));
+        let sent = [Urgency::Copy, Urgency::Backfill, Urgency::Backfill].map(|urgency| {
+            let run = progress.next_run(&ledger, ledger.seq(), urgency)?;
+            progress.answered(run.last.seq, Some(progress.held_with(run.before())));
+            Some(run.records.len())
+        });
+        assert_eq!(sent, [Some(32), Some(100), None]);
+        assert_eq!(progress.held_with(100), 0);
     }
 }

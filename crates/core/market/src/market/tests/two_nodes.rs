@@ -12,7 +12,7 @@ use tickwire_pubsub::{Epoch, Inbound, Lane, MemberState, Part, ProtocolViolation
 
 use super::*;
 use crate::{
-    State,
+    Quote, QuoteFields, State, TradeTerms,
     ownership::{
         Claim, ClaimMessage, ForwardOrder, SymbolReplica,
         wire::{encode_claims, encode_replicas},
@@ -444,6 +444,24 @@ async fn refused_handover_is_retried_with_growing_pauses() {
     let asked = b.requests.load(Ordering::Relaxed);
     assert!((8..16).contains(&asked), "asked {asked} times");
     assert_eq!(take(&a.market, vec![quote("B3", 2)]).accepted, 1);
+}
+
+/// A panic in any of the market's tasks ends them all, and they start again.
+#[tokio::test(start_paused = true)]
+async fn trade_is_sent_to_its_keeper_again_after_a_restart_of_the_tasks() {
+    let network = Network::new();
+    let a = start(&network, &NodeId::new("a", 1));
+    let b = Arc::new(StubNode::default());
+    network.add_node(&NodeId::new("b", 1), b.clone(), MemberState::Ready);
+    let fields = QuoteFields { last: "2".parse().ok(), ..QuoteFields::new(symbol("A3")) };
+    let trade = Quote::new_trade(fields, Some("1".into()), TradeTerms::default()).unwrap();
+    let _report = a.market.offer(Batch::from(vec![trade]));
+
+    for requests in 1..=2 {
+        let tasks = a.market.clone().run(CancellationToken::new());
+        assert!(tokio::time::timeout(Duration::from_millis(100), tasks).await.is_err());
+        assert_eq!(b.requests.load(Ordering::Relaxed), requests);
+    }
 }
 
 /// A tap whose state is its name and the number of updates.

@@ -83,7 +83,7 @@ impl Ledgers {
         let trades = &mut self.all[key];
         if trades.ledger.keep_head(head) && !trades.is_logged() {
             trades.keepers.iter_mut().for_each(|progress| progress.has_head = false);
-            self.schedule(key, Urgency::Copy);
+            self.schedule(key, Urgency::Head);
         }
     }
 
