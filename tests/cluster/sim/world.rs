@@ -148,7 +148,7 @@ pub(crate) struct World {
     pub(crate) topic: Option<Arc<Topic>>,
     /// Where nodes save their bars, if they build any.
     pub(crate) bar_disks: Option<Arc<BarDisks>>,
-    /// Whether the clocks of all nodes show the same time.
+    /// Whether the clocks of all nodes show the same time, within 100 µs.
     pub(crate) has_exact_clocks: bool,
     /// The zone of each node name.
     zones: BTreeMap<String, Arc<str>>,
@@ -278,7 +278,7 @@ impl World {
         }
         // Clocks differ by up to two seconds, and some by up to two minutes.
         let skew = self.random.i64(-2_000_000..2_000_000) * if self.random.u8(..4) == 0 { 60 } else { 1 };
-        let clock = Clock::of_runtime(self.now_us() + if self.has_exact_clocks { 0 } else { skew });
+        let clock = Clock::of_runtime(self.now_us() + if self.has_exact_clocks { skew.abs() % 100 } else { skew });
         let mut seams = MarketSeams {
             members: members.clone(),
             peers: endpoint.clone(),

@@ -55,6 +55,11 @@ impl LostTime {
         Self { from: ts.saturating_sub(Self::REACH_US), until: ts.saturating_add(Self::REACH_US) }
     }
 
+    /// Whether a time lies in it, or shortly after it.
+    pub(super) fn reaches(self, ts: i64) -> bool {
+        (self.from..=self.until.saturating_add(Self::REACH_US)).contains(&ts)
+    }
+
     /// Joins an earlier time if the two overlap, and otherwise replaces it.
     pub fn after(self, earlier: Option<Self>) -> Self {
         earlier.filter(|earlier| earlier.until >= self.from).map_or(self, |earlier| earlier.with(self))

@@ -97,7 +97,7 @@ pub use row_union::ArchivedRow;
 pub use saved::{RestoredBars, SavedBars, UnsavedBars, is_bar_row, is_trade_bar_row, key_prefixes, traded_until};
 pub use series_bar::{AnyBar, BarPrice, BarPriceError, SeriesBar};
 pub use shortage::{BarsMemory, Shortage, is_overflow_full};
-pub use start::{BarNote, Base, Candidates, Choice, Interruption, Start, StoreProgress};
+pub use start::{BarNote, Base, Candidates, Choice, Interruption, Start, StoreProgress, TakenFork};
 pub use symbol::Revised;
 pub use tickwire_quotes::{AcceptedPeriod, Amount, Bar, Interval, IntervalError, TradeBar, TradeTotals};
 pub use trade_input::{RebuiltBar, TradeWork};

@@ -32,4 +32,6 @@ tickwire_faults::mutations! {
     ForkDropped,
     /// They are all submitted again, including those that both sides have.
     ForkCountsTwice,
+    /// An owner shows its day while it has only the last price of the other side, and not the trades.
+    ForkNotAwaited,
 }

@@ -182,6 +182,12 @@ impl Saving {
         Self { archived, ..Self::default() }
     }
 
+    /// For bars that begin with the first trade. Until they are archived, each head has all of them, because no replay
+    /// goes back behind a head.
+    pub(super) fn begin(&mut self) {
+        self.archived.fill(Some(i64::MIN));
+    }
+
     pub(super) fn changed(&mut self) {
         self.is_changed = true;
     }

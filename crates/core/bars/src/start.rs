@@ -73,8 +73,8 @@ pub struct Start {
     pub valid: Vec<Position>,
     /// Those of the others. Rows that have arrived since are in neither list, and wait for the next start.
     pub invalid: Vec<Position>,
-    /// The last number of the other history whose records the ledger has taken. Its bars must then not be added.
-    pub fork_end: Option<u64>,
+    /// The last other history whose records the ledger has taken.
+    pub fork: Option<TakenFork>,
     /// How far the stores have been read.
     pub stores: StoreProgress,
     /// The last time in which the ledger may lack trades.
@@ -85,6 +85,23 @@ pub struct Start {
     pub notes: Vec<BarNote>,
     /// The present time.
     pub now_us: i64,
+}
+
+impl Start {
+    /// Whether bars at a position have records that the ledger has not heard of.
+    pub(super) fn is_behind(&self, position: Position) -> bool {
+        // A fork can be longer than the ledger that has taken it, if it had forgotten some of its records.
+        position.seq > self.lost.and(self.fork).map_or(0, |fork| fork.end).max(self.end.seq)
+    }
+}
+
+/// Another history of a symbol. Its bars must not be added to those that have got its records.
+#[derive(Debug, Clone, Copy)]
+pub struct TakenFork {
+    /// Its last number.
+    pub end: u64,
+    /// Whether the ledger has got all of its records.
+    pub is_whole: bool,
 }
 
 /// The place in a ledger at which acknowledged trades may be missing.

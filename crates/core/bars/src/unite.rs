@@ -67,7 +67,8 @@ pub(super) fn prevailing(mut bar: TradeBar, other: &TradeBar) -> Option<TradeBar
 /// Whether two sums can be those of the same trades.
 fn may_be_same(one: TradeTotals, other: TradeTotals) -> bool {
     let are_timed = one.accepted.is_known() && other.accepted.is_known();
-    (one.volume, one.turnover) == (other.volume, other.turnover) && (!are_timed || one.accepted == other.accepted)
+    let sums = |it: TradeTotals| (it.volume, it.turnover, it.trades);
+    sums(one) == sums(other) && (!are_timed || one.accepted == other.accepted)
 }
 
 /// Whether a bar has prices beyond the range of a larger one, from which no correction can have removed them.

@@ -66,8 +66,6 @@ pub struct TapTrades<'a> {
     pub symbol: &'a Symbol,
     /// When the batch was accepted, in microseconds since the Unix epoch.
     pub accepted_us: i64,
-    /// True for the first trades after the symbol moved to this node or started a new epoch, even if quotes came in between.
-    pub resumes: bool,
     /// The changes in the order of their arrival.
     pub changes: &'a [TradeChange],
     /// The latest event time of all trades before this batch.

@@ -274,6 +274,22 @@ fn rebuilt_bar_keeps_the_mark_of_the_missing_ones() {
 }
 
 #[test]
+fn outdated_ledger_gives_way_to_a_longer_one_in_a_later_folder() {
+    saved_in_folders(210_059);
+}
+
+#[test]
+fn ledger_does_not_give_way_to_its_own_past() {
+    saved_in_folders(320_069);
+}
+
+#[test]
+fn revision_of_a_mark_does_not_replace_further_trades() {
+    run(7_048, Storage::Folders, Hardship::AnyTime);
+    run(300_060, Storage::Folders, Hardship::AnyTime);
+}
+
+#[test]
 fn simulator_finds_each_mutation_of_history() {
     check_found(FOUND, HistoryMutation::ALL);
 }

@@ -14,7 +14,7 @@ use tickwire_pubsub::Lane;
 use self::{
     clients::Clients,
     commits::silent_keeper,
-    exact::{partitions, single_faults_with_a_database, single_faults_with_folders},
+    exact::{healing_partition, partitions, single_faults_with_a_database, single_faults_with_folders},
 };
 use crate::{
     any_seed::try_all,
@@ -37,6 +37,7 @@ const FOUND: &[Found<TradeMutation>] = &[
     (TradeMutation::SurveySkipped, single_faults_with_a_database, 4, "not exact"),
     (TradeMutation::ForkDropped, partitions, 0, "unknown_trade"),
     (TradeMutation::ForkCountsTwice, partitions, 0, "counts twice"),
+    (TradeMutation::ForkNotAwaited, healing_partition, 0, "beside the last price"),
 ];
 
 const NAMES: [&str; 3] = ["a", "b", "c"];

@@ -50,6 +50,8 @@ struct State {
     since: Instant,
     /// Whether a start has taken its older bars.
     is_read: bool,
+    /// Whether it was ahead of the ledger then. It is read again when the ledger has caught up.
+    was_ahead: bool,
 }
 
 /// The recent rows of one store.
@@ -101,14 +103,14 @@ struct OtherBars {
 
 impl OtherBars {
     fn history(&self, start: &Start) -> History {
-        // A fork can be longer than the ledger that has taken it, if it had forgotten some of its records.
-        let known_end = start.fork_end.filter(|_| start.lost.is_some()).unwrap_or(0).max(start.end.seq);
         if self.positions.iter().all(|position| start.valid.contains(position)) {
             History::Same
-        } else if self.positions.iter().any(|position| position.seq > known_end) {
+        } else if self.positions.iter().any(|position| start.is_behind(*position)) {
             History::Ahead
-        } else if start.fork_end.is_some() || self.has_state {
-            History::Merged
+        } else if start.fork.is_some() || self.has_state {
+            let mut foreign = self.positions.iter().filter(|position| !start.valid.contains(position));
+            let is_whole = start.fork.is_some_and(|fork| fork.is_whole && foreign.all(|it| it.seq <= fork.end));
+            History::Merged { is_whole }
         } else {
             History::Unknown
         }
@@ -156,7 +158,7 @@ impl<B: SeriesBar> BarBuilder<B> {
 
         let states = &mut self.await_start(symbol).states;
         states.drain(..states.len().saturating_sub(STATES_MAX - 1));
-        states.push(State { kind, bytes, since: Instant::now(), is_read: false });
+        states.push(State { kind, bytes, since: Instant::now(), is_read: false, was_ahead: false });
     }
 
     /// Removes the latest of them that no start has used, because its symbol has moved on.
@@ -207,6 +209,7 @@ impl BarBuilder<TradeBar> {
             let loading = self.await_start(symbol);
             loading.needs_rows = loading.stored.iter().all(|part| part.read_at.is_some());
         } else if is_saved {
+            bars.saving.begin();
             self.due_starts.add(symbol);
         } else {
             bars.complete(false);
@@ -349,7 +352,13 @@ impl BarBuilder<TradeBar> {
                 empty.fold.is_interrupted = true;
                 empty
             })),
-            None => (base.position.seq == 0).then(|| SymbolBars::new(&self.bounds, None)),
+            None => (base.position.seq == 0).then(|| {
+                let mut empty = SymbolBars::new(&self.bounds, None);
+                if self.bounds.is_saved {
+                    empty.saving.begin();
+                }
+                empty
+            }),
         }
     }
 
@@ -380,7 +389,7 @@ impl BarBuilder<TradeBar> {
         if has_other {
             bars.add_other(&other.bars, other.archived, history);
             bars.closing.merge(&other.closing);
-            if history == History::Ahead && start.fork_end.is_some() {
+            if history == History::Ahead && start.fork.is_some() {
                 bars.doubt_versions(&other.bars);
             }
         }
@@ -392,7 +401,7 @@ impl BarBuilder<TradeBar> {
         let has_new_stale = bars.rebuild_stale(&start.rebuilt);
         let is_whole = bars.fold.is_exact && !bars.fold.is_united && bars.fold.lost.is_none();
         // Without a fork, a larger version has later trades, of which the ledger is about to hear.
-        if history == History::Merged || (history == History::Same && is_whole && start.fork_end.is_some()) {
+        if matches!(history, History::Merged { .. }) || (history == History::Same && is_whole && start.fork.is_some()) {
             bars.outrank(&other.bars, start.now_us);
         }
 
@@ -435,8 +444,14 @@ impl BarBuilder<TradeBar> {
         }
         loading.stored.retain(|part| part.read_at.is_none() || part.is_ahead_of(start.end));
 
-        for state in loading.states.iter_mut().filter(|state| !state.is_read) {
+        for state in &mut loading.states {
+            let is_ahead = matches!(state.kind, StateKind::At(base) if start.is_behind(base.position));
+            if state.is_read && (is_ahead || !state.was_ahead) {
+                continue;
+            }
             state.is_read = true;
+            state.was_ahead = is_ahead;
+
             let Ok(mut bars) = decode_symbol::<TradeBar>(state.bytes.clone(), &self.bounds) else { continue };
             other.bars.iter_mut().zip(bars.series()).for_each(|(all, series)| all.extend(series.newest_first()));
             other.closing.extend(bars.closing.all());

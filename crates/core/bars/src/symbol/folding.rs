@@ -20,8 +20,8 @@ pub(crate) enum History {
     Same,
     /// They have more records than the ledger, which is about to get these.
     Ahead,
-    /// They are from a fork that the ledger has taken.
-    Merged,
+    /// They are from a fork that the ledger has taken, with all of its records or with those that it still had.
+    Merged { is_whole: bool },
     /// The ledger knows nothing of them, as after the expiry of its symbol.
     Unknown,
 }
@@ -145,12 +145,18 @@ impl SymbolBars<TradeBar> {
                 }
                 self.add_parts(other.clone(), archived);
             }
+            History::Unknown if self.fold.is_united => {
+                self.add_older(other);
+                self.add_lost_parts(other, archived);
+            }
             History::Unknown | History::Ahead => self.add_older(other),
-            History::Merged => {
+            History::Merged { is_whole } => {
                 self.fold.is_exact = true;
                 self.doubt_versions(other);
                 self.add_older(other);
-                self.add_lost_parts(other, archived);
+                if !is_whole {
+                    self.add_lost_parts(other, archived);
+                }
             }
         }
         self.mark_lost_time();
@@ -170,6 +176,13 @@ impl SymbolBars<TradeBar> {
         let mut parts = other.clone();
         for (parts, series) in parts.iter_mut().zip(&self.series) {
             parts.retain(|bar| (series.start_of(from)..=until).contains(&bar.start()));
+
+            // The revisions of marks must not outweigh further trades.
+            for part in parts {
+                if let Some(own) = series.timed_at(part.start()).filter(|own| own.totals.trades < part.totals.trades) {
+                    part.bar.revision = part.bar.revision.max(own.bar.revision);
+                }
+            }
         }
         if parts.iter().any(|parts| !parts.is_empty()) {
             self.add_parts(parts, archived);
@@ -240,7 +253,8 @@ impl SymbolBars<TradeBar> {
         self.series();
         for (index, other) in others.iter().enumerate().flat_map(|(index, bars)| bars.iter().map(move |it| (index, it)))
         {
-            let revision = other.bar.revision;
+            // A mark takes a revision of its own. Otherwise, the next cancellation would be mistaken for it.
+            let revision = other.bar.revision.saturating_add((other.bar.revision > 0 && !other.bar.gap).into());
             let is_behind = |own: &TimedBar<TradeBar>| {
                 own.bar.gap && own.bar.revision < revision && own.totals.trades >= other.totals.trades
             };

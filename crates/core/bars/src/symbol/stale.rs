@@ -75,6 +75,10 @@ impl SymbolBars<TradeBar> {
                     timed.bar.gap = *follows_loss && staleness != Staleness::Prices;
                     self.replace_stale(*place, timed, staleness);
                 }
+                // Versions from both sides of a partition that has outlasted a ledger can have been added up.
+                _ if staleness == Staleness::Doubt && self.fold.lost.is_some_and(|lost| lost.reaches(place.1)) => {
+                    self.mark_stale(*place, None);
+                }
                 _ if staleness == Staleness::Doubt => {}
                 _ if staleness == Staleness::Prices && self.merge_prices(*place) => {}
                 part if self.fold.is_complete => self.mark_stale(*place, part),

@@ -326,7 +326,9 @@ fn source_of(interval: Interval) -> Interval {
 fn merged(bars: impl IntoIterator<Item = TimedBar>) -> Option<TimedBar> {
     let with_edges = |timed: TimedBar| {
         let start = timed.bar.start;
-        TimedBar { edges: timed.edges.or(Some(Edges { first: start, last: start })), ..timed }
+        // A bar that was united from parts has an open from long before its start.
+        let Edges { first, last } = timed.edges.unwrap_or(Edges { first: start, last: start });
+        TimedBar { edges: Some(Edges { first: first.max(start), last }), ..timed }
     };
     bars.into_iter().filter(|timed| timed.bar.count > 0).map(with_edges).reduce(|mut merged, next| {
         merged.append(&next);

@@ -35,6 +35,8 @@ struct Owner {
     /// All records, each with the time of its acceptance.
     ledger: Vec<(TradeChange, i64)>,
     store: BTreeMap<String, ((u64, u64), Bytes)>,
+    /// How far the stores have been read at the first trade.
+    first_progress: StoreProgress,
 }
 
 impl Owner {
@@ -48,6 +50,7 @@ impl Owner {
             now: BEGIN,
             ledger: Vec::new(),
             store: BTreeMap::new(),
+            first_progress: StoreProgress::Complete,
         }
     }
 
@@ -66,7 +69,7 @@ impl Owner {
         self.apply(self.work_after(before, self.newest_ts));
         self.newest_ts = self.newest_ts.max(added.map(|trade| trade.ts));
         if before.seq == 0 {
-            self.start(StoreProgress::Complete);
+            self.start(self.first_progress);
         } else if !self.builder.candidates(&symbol("X"), false).stale.is_empty() {
             self.start(StoreProgress::Reading);
         }
@@ -98,7 +101,6 @@ impl Owner {
         let trades = TapTrades {
             symbol: &symbol("X"),
             accepted_us: self.now,
-            resumes: false,
             changes: &changes,
             newest_ts,
             remembered: &|_| Vec::new(),
@@ -147,7 +149,7 @@ impl Owner {
             head: None,
             valid: candidates.positions().collect(),
             invalid: Vec::new(),
-            fork_end: None,
+            fork: None,
             stores,
             lost: None,
             interruption: None,
@@ -448,6 +450,34 @@ fn changes_after_a_restart_give_exact_prices() {
         owner.restart();
         owner.assert_exact(seed);
     }
+}
+
+/// Three trades in one bar of five seconds, and one in the next minute.
+fn add_two_minutes(owner: &mut Owner) {
+    for (second, price) in [(1, "100"), (2, "150"), (3, "90"), (61, "101")] {
+        owner.add(trade(second * SECOND, price, "1"));
+    }
+}
+
+#[test]
+fn cancellation_keeps_the_open_of_bars_that_were_saved_before_all_stores_were_read() {
+    let mut owner = Owner { first_progress: StoreProgress::Partial, ..Owner::new(BOUNDS) };
+    add_two_minutes(&mut owner);
+    owner.save(false);
+    owner.restart();
+    owner.replace(1, None);
+    owner.assert_exact(0);
+}
+
+#[test]
+fn first_head_has_all_bars_if_a_crash_follows_it() {
+    let mut owner = Owner::new(BOUNDS);
+    add_two_minutes(&mut owner);
+    owner.save(false);
+    owner.store.retain(|key, _| key.starts_with(' '));
+    owner.hand_over();
+    owner.load();
+    owner.assert_exact(0);
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Chooses the bars from which the trades of a symbol continue, and replays the records after them.
 
-use std::sync::atomic::Ordering;
+use std::{sync::atomic::Ordering, time::Duration};
 
 use tickwire_bars::{
     BarNote, BarPrices, Bars, Candidates, ChangedAuction, Choice, Head, Interruption, LedgerFacts, LostTime, Position,
@@ -78,7 +78,7 @@ impl Aggregator {
             valid,
             invalid,
             stores,
-            fork_end: ledger.fork_end(),
+            fork: ledger.taken_fork(),
             lost: None,
             interruption: None,
             notes: Vec::new(),
@@ -97,8 +97,11 @@ impl Aggregator {
             let lacks_records = choice == Choice::Unite && candidates.positions().any(|it| it.seq < first);
             start.interruption = self.take_interruption(slot, key, lacks_records, now);
             let ledger = &mut self.trades.at(key).ledger;
-            // Nothing tells which trades the bars of several histories have.
-            if choice == Choice::Unite && start.fork_end.is_some() && candidates.positions().next().is_some() {
+            // Nothing tells which trades the bars of several histories have. And an owner that continues after a loss
+            // can crash before it has passed on any bars.
+            let has_histories = start.fork.is_some() && candidates.positions().next().is_some();
+            let lacks_bars = ledger.lost().is_some() && candidates.is_empty();
+            if choice == Choice::Unite && (has_histories || lacks_bars) {
                 ledger.time_since_branch().into_iter().for_each(|time| ledger.lose(time));
             }
             start.lost = ledger.lost();
@@ -129,7 +132,10 @@ impl Aggregator {
         let after_ts = after.map(|record| record.time().0);
 
         // A symbol that was quiet before is unlikely to have lost more than its next trade.
-        let is_active = before.is_some_and(|record| record.booked_us() >= end.before(ACTIVE_WITHIN).unix_us);
+        let is_recent = before.is_some_and(|record| record.booked_us() >= end.before(ACTIVE_WITHIN).unix_us);
+        // The clock of the lost owner can have been behind.
+        let pause = before_ts.zip(after_ts).map(|(before, after)| Duration::from_micros(before.abs_diff(after)));
+        let is_active = is_recent || pause.is_some_and(|pause| pause < ACTIVE_WITHIN);
         if let Some(ts) = before_ts.or(after_ts)
             && (is_active || lacks_records || before_ts.is_none())
         {
@@ -170,7 +176,6 @@ fn replay(
     let trades = TapTrades {
         symbol,
         accepted_us: now.unix_us,
-        resumes: false,
         changes: &changes,
         newest_ts: if changes.is_empty() { None } else { ledger.newest_ts_at(from.seq) },
         remembered: &|_| Vec::new(),

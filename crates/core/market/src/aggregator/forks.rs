@@ -2,7 +2,8 @@
 
 use std::ops::Range;
 
-use tickwire_bars::{BarNote, BarPrice, Position};
+use tickwire_bars::{BarNote, BarPrice, Position, TradeMutation};
+use tickwire_faults::mutated;
 
 use super::Aggregator;
 use crate::{
@@ -13,6 +14,9 @@ use crate::{
     summary::wire::EncodedSummary,
     trades::{Booking, Fork, LedgerCopy, Replayed, RunOrigin, Standing, TradeRun},
 };
+
+/// The trade may never come, because a price is shown before its trade is committed.
+const FORK_WAIT_US: i64 = 1_000_000;
 
 impl Aggregator {
     /// Takes trades that come from anywhere but the owner's commits. For an own symbol, the caller must
@@ -90,6 +94,24 @@ impl Aggregator {
         self.trades.forks.extend(copy);
     }
 
+    /// Notes that a symbol may have got the last price of another history, whose trades follow.
+    pub(super) fn expect_fork(&mut self, slot: u32, now: Moment) {
+        if let Some(trades) = self.trades.of(&self.symbols[slot as usize].symbol) {
+            trades.fork_expected_until_us = now.unix_us + FORK_WAIT_US;
+        }
+    }
+
+    /// Whether the trade of the last price is still on its way. Until then, the day and the bars must wait, because
+    /// the ticker would make their old prices look live.
+    pub(crate) fn awaits_fork(&self, symbol: &Symbol, now: Moment) -> bool {
+        let Some(trades) = self.trades.key_of(symbol).map(|key| self.trades.get_at(key)) else { return false };
+        let is_behind = || {
+            let times = self.state(symbol).and_then(|state| state.value.last_ts()).zip(trades.ledger.last_price());
+            times.is_some_and(|(shown_ts, last)| shown_ts > last.ts)
+        };
+        now.unix_us < trades.fork_expected_until_us && is_behind() && !mutated(TradeMutation::ForkNotAwaited)
+    }
+
     pub(crate) fn has_forks(&self) -> bool {
         !self.trades.forks.is_empty()
     }
@@ -118,10 +140,10 @@ impl Aggregator {
         let given_up = trades.ledger.resume(all, state.tenure());
         let summary = trades.summary.take();
         trades.standing = Standing::Current;
-        trades.resumes = true;
         trades.has_tapped_update = false;
 
         self.trades.forks.extend(given_up.map(|run| copy_with(symbol, run, summary)));
+        self.expect_fork(slot, now);
         self.continue_trades(key);
         self.trades.trim(key, now.unix_us);
     }
@@ -140,6 +162,7 @@ impl Aggregator {
                 self.take_last_price(slot, key, true);
             }
         }
+        self.expect_fork(slot, now);
         self.mark_lost_day(&symbol, now);
     }
 

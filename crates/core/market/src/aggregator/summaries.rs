@@ -115,6 +115,7 @@ impl Aggregator {
         } else if is_news || has_newer_value {
             day.summary.note_interruption(now.unix_us);
         }
+        self.expect_fork(slot, now);
         self.note_summary_change(slot);
         self.note_divergence(slot);
     }
@@ -189,7 +190,7 @@ impl Aggregator {
     }
 
     /// `None` if this shard does not have the symbol.
-    pub(crate) fn summary(&self, symbol: &Symbol, splits: &Splits) -> Option<SymbolSummary> {
+    pub(crate) fn summary(&self, symbol: &Symbol, splits: &Splits, now: Moment) -> Option<SymbolSummary> {
         let state = self.state(symbol)?;
         let OwnDay { summary, session, .. } = &state.day;
         let mut days = summary.days(splits, session.hours());
@@ -205,7 +206,7 @@ impl Aggregator {
             stamp: state.stream.stamp(),
             days,
             fields: summary.fields(&self.rules.fields).into_iter().collect(),
-            is_pending: summary.awaits_bars() || self.is_withheld(symbol),
+            is_pending: summary.awaits_bars() || self.is_withheld(symbol) || self.awaits_fork(symbol, now),
             is_recovered: state.ownership.may_lack_past && !state.day.has_checkpoint,
             has_kept_trades: summary.has_volume() && self.has_copy_from_owner(symbol),
         })

@@ -247,7 +247,7 @@ impl Aggregator {
     ) -> usize {
         let mut count = 0;
         for BatchTrades { slot, key, newest_ts, before, changes, auctions, gaps, is_resubmitted, .. } in &self.traded {
-            let SymbolTrades { ledger, topic, resumes, in_batch, .. } = self.trades.at(*key);
+            let SymbolTrades { ledger, topic, in_batch, .. } = self.trades.at(*key);
             *in_batch = None;
             count += changes.len();
             if changes.is_empty() {
@@ -259,7 +259,6 @@ impl Aggregator {
             let trades = TapTrades {
                 symbol: &self.symbols[*slot as usize].symbol,
                 accepted_us: now.unix_us,
-                resumes: std::mem::take(resumes),
                 changes,
                 newest_ts: *newest_ts,
                 remembered: &|time| ledger.priced_in(time).into_iter().map(|(trade, _)| trade).collect(),
@@ -323,8 +322,6 @@ impl Aggregator {
             trades.ledger.is_intact = !state.ownership.may_lack_trades;
         }
         trades.ledger.enter(tenure);
-        // If the ledger of an earlier owner is lost, the value can still show that there were trades.
-        trades.resumes = trades.ledger.seq() > 0 || state.value.last_ts.is_some() || state.ownership.may_lack_past;
         trades.has_tapped_update = false;
 
         self.continue_trades(key);

@@ -315,11 +315,14 @@ impl Market {
         }
     }
 
-    /// Whether this node can answer for the bars and statistics of a symbol: no other node owns it, and the previous
-    /// owner's bars are not on their way.
+    /// Whether this node can answer for the bars and statistics of a symbol: no other node owns it, and neither the
+    /// previous owner's bars nor its trades are on their way.
     #[must_use]
     pub fn has_derived_state(&self, symbol: &Symbol) -> bool {
-        self.owner_elsewhere(symbol).is_none() && !self.0.peer_state.derived_transfer.is_expected(symbol)
+        let now = self.0.publisher.clock.now();
+        self.owner_elsewhere(symbol).is_none()
+            && !self.0.peer_state.derived_transfer.is_expected(symbol)
+            && !self.shard(symbol).lock().awaits_fork(symbol, now)
     }
 }
 

@@ -61,7 +61,8 @@ impl Market {
     /// The value, the day and the named fields of a symbol. `None` unless this node owns it.
     #[must_use]
     pub fn summary(&self, symbol: &Symbol, splits: &Splits) -> Option<SymbolSummary> {
-        self.shard(symbol).lock().summary(symbol, splits)
+        let now = self.0.publisher.clock.now();
+        self.shard(symbol).lock().summary(symbol, splits, now)
     }
 
     /// The days of a symbol without a summary, such as one that has only imported bars.

@@ -28,9 +28,7 @@ pub(crate) struct SymbolTrades {
     pub(crate) symbol: Symbol,
     pub(crate) ledger: Ledger,
     pub(crate) topic: Topic,
-    /// Whether taps must be told that the earlier trades were accepted by another node or in another epoch.
-    pub(crate) resumes: bool,
-    /// Whether taps have got an update by a trade since then.
+    /// Whether taps have got an update by a trade since the symbol has come here or changed its epoch.
     pub(crate) has_tapped_update: bool,
     /// Its place among the symbols with trades in the current batch.
     pub(crate) in_batch: Option<usize>,
@@ -41,6 +39,8 @@ pub(crate) struct SymbolTrades {
     pub(crate) summary: Option<(EncodedSummary, u64)>,
     /// What its bars must learn when they have all records.
     pub(crate) notes: Vec<BarNote>,
+    /// Until when readers wait for the trade of a last price that has come without it.
+    pub(crate) fork_expected_until_us: i64,
     /// Whether its bars are saved or copied, so that they can be continued from a head.
     has_heads: bool,
     growth: Growth,
@@ -142,13 +142,13 @@ impl Ledgers {
             symbol: symbol.clone(),
             ledger: Ledger::default(),
             topic: internal_topic(symbol),
-            resumes: false,
             has_tapped_update: false,
             in_batch: None,
             keepers: Keepers::new(),
             standing: Standing::Saved,
             summary: None,
             notes: Vec::new(),
+            fork_expected_until_us: i64::MIN,
             has_heads: self.with_heads.as_ref().is_some_and(|prices| prices.includes(symbol, BarPrice::Trade)),
             growth: Growth::Silent,
             counted_bytes: 0,

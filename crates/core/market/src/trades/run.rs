@@ -48,6 +48,8 @@ pub(crate) struct Lineage {
     pub(super) merged: Stamp,
     /// The last time in which acknowledged trades may be missing.
     pub(super) lost: Option<LostTime>,
+    /// Whether some of these are trades of a fork, which only its bars have.
+    pub(super) has_lost_fork: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -178,7 +178,7 @@ pub(crate) fn run_from_wire(run: pb::Trades) -> Result<TradeRun, WireError> {
         lineage: run.lineage.as_ref().map(lineage_from_wire).transpose()?,
         uncommitted: run.uncommitted,
         unfolded: run.unfolded,
-        head: run.head.and_then(|head| Some(Head { position: position_from_wire(head.position?), row: head.row })),
+        head: run.head.and_then(head_from_wire),
         unattended_until: run.unattended_until,
         before_us: run.before_accepted,
         records: records.ok_or(WireError::Field("trades.trades"))?,
@@ -186,7 +186,13 @@ pub(crate) fn run_from_wire(run: pb::Trades) -> Result<TradeRun, WireError> {
     })
 }
 
-fn lineage_to_wire(Lineage { inherited, inherited_ts, patched, merged, branch, lost }: Lineage) -> pb::trades::Lineage {
+/// A head can stay for hours, so it must not keep the whole message in memory.
+fn head_from_wire(head: pb::trades::Head) -> Option<Head> {
+    Some(Head { position: position_from_wire(head.position?), row: Bytes::copy_from_slice(&head.row) })
+}
+
+fn lineage_to_wire(lineage: Lineage) -> pb::trades::Lineage {
+    let Lineage { inherited, inherited_ts, patched, merged, branch, lost, has_lost_fork } = lineage;
     let unless_default = |stamp| (stamp != Stamp::default()).then(|| stamp_to_wire(stamp));
     pb::trades::Lineage {
         inherited: unless_default(inherited),
@@ -195,6 +201,7 @@ fn lineage_to_wire(Lineage { inherited, inherited_ts, patched, merged, branch, l
         merged: unless_default(merged),
         branch: unless_default(branch),
         lost: LostTime::to_wire(lost),
+        has_lost_fork,
     }
 }
 
@@ -205,6 +212,7 @@ fn lineage_from_wire(lineage: &pb::trades::Lineage) -> Result<Lineage, WireError
         inherited_ts: lineage.inherited_ts,
         patched: lineage.patched,
         lost: LostTime::from_wire(&lineage.lost),
+        has_lost_fork: lineage.has_lost_fork,
         merged: or_default(lineage.merged.as_ref())?,
         branch: or_default(lineage.branch.as_ref())?,
     })

@@ -319,6 +319,9 @@ pub mod trades {
         /// the first and the last time at which trades may be missing, or nothing
         #[prost(sint64, repeated, tag = "6")]
         pub lost: ::prost::alloc::vec::Vec<i64>,
+        /// some of these are trades of a fork, which only its bars have
+        #[prost(bool, tag = "7")]
+        pub has_lost_fork: bool,
     }
     /// The row with the newest bars of these trades.
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

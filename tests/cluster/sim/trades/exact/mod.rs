@@ -3,6 +3,7 @@
 
 mod checks;
 mod exchange;
+mod healing;
 
 use std::{sync::Arc, time::Duration};
 
@@ -11,6 +12,7 @@ use tickwire_market::TradesConfig;
 use tickwire_pubsub::Members as _;
 use tokio::time::Instant;
 
+pub(super) use self::healing::healing_partition;
 use self::{
     checks::{Check, Demand},
     exchange::{EventClock, Exchange},
@@ -356,8 +358,35 @@ fn owner_does_not_continue_from_the_saves_of_the_other_side() {
 }
 
 #[test]
+fn bars_of_a_whole_fork_are_not_added_after_a_later_loss() {
+    partitions(210_045);
+}
+
+#[test]
 fn trades_of_a_refused_handover_reach_the_owner() {
     partition_with_one_database(210_011);
+}
+
+#[test]
+fn crash_before_the_first_head_after_a_loss_is_marked() {
+    double_faults(300_067);
+    double_faults(310_048);
+}
+
+#[test]
+fn unacknowledged_trades_of_a_restarted_owner_cause_no_gap() {
+    single_faults_with_folders(320_075);
+}
+
+#[test]
+fn bars_that_the_ledger_cannot_check_after_a_loss_are_marked() {
+    partition_beyond_the_ledgers(320_167);
+    double_faults(320_182);
+}
+
+#[test]
+fn loss_is_marked_although_the_clock_of_the_lost_owner_was_behind() {
+    double_faults(340_012);
 }
 
 #[test]

@@ -6,7 +6,7 @@ use tickwire_pubsub::{Epoch, EpochClock, Member, MemberState, Role};
 
 use super::*;
 use crate::{
-    MarketConfig, Quote, QuoteFields, State, Status, TradeTerms,
+    MarketConfig, State, Status,
     aggregator::{Applied, SymbolBudget},
     fixtures::{epoch, json_field, published, quote, quote_with, symbol},
     ownership::HandoverState,
@@ -274,38 +274,4 @@ fn handover_of_an_older_value_than_clients_have_seen_is_not_shown() {
     publish(&mut shard, "A3", 2);
     assert_eq!(shown(&mut shard, |shard, now, out| assert!(shard.accept_handover(older, now, out))), []);
     assert_eq!(reveal(&mut shard), [(Role::Snapshot, "2".to_owned())]);
-}
-
-/// Applies a trade of `A3`. Returns whether taps are told that earlier trades may be missing.
-fn trade_resumes(shard: &mut Aggregator, id: u32) -> bool {
-    let mut fields = QuoteFields::new(symbol("A3"));
-    fields.last = Some("2".parse().unwrap());
-    let trade = Quote::new_trade(fields, Some(id.to_string().into()), TradeTerms::default()).unwrap();
-    let mut resumes = None;
-    act(shard, |shard, now, out| {
-        shard.apply(&trade, now, out).unwrap();
-        shard.stamp_traded(now, out, None);
-        shard.finish_traded(now, |_| false, |_, _| {}, |trades, _| resumes = Some(trades.resumes));
-    });
-    resumes.unwrap()
-}
-
-/// The owner has died before it sent a replica with its first trade.
-#[test]
-fn first_trade_after_a_crash_resumes_although_no_earlier_one_is_known() {
-    for replica in [None, Some(replica("A3", 1, 7))] {
-        let mut shard = shard();
-        act(&mut shard, |shard, now, out| shard.apply_claim(&claimed("A3", 7, "b"), now, out));
-        replica.into_iter().for_each(|replica| shard.keep_replica(replica));
-        see(&mut shard, &["a"]);
-        assert_eq!([trade_resumes(&mut shard, 1), trade_resumes(&mut shard, 2)], [true, false]);
-    }
-}
-
-#[test]
-fn first_trade_of_a_symbol_does_not_resume_without_a_crash() {
-    let mut handed_over = shard();
-    assert!(act(&mut handed_over, |shard, now, out| shard.accept_handover(state("A3", 1, 7), now, out)));
-    assert!(!trade_resumes(&mut handed_over, 1));
-    assert!(!trade_resumes(&mut shard(), 1));
 }

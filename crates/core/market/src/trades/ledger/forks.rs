@@ -3,7 +3,7 @@
 //! One of the two stays. The records that only the other one has are submitted again, and duplicates are dropped.
 
 use hashbrown::HashMap;
-use tickwire_bars::{LostTime, TradeMutation};
+use tickwire_bars::{LostTime, TakenFork, TradeMutation};
 use tickwire_faults::mutated;
 use tickwire_pubsub::{Epoch, Stamp};
 
@@ -64,9 +64,10 @@ impl Ledger {
         Fork { adopted_until: Some(self.epoch_start), ..self.resubmit(former, Some(own_after)) }
     }
 
-    /// The last number of the other history whose records it has taken.
-    pub(crate) fn fork_end(&self) -> Option<u64> {
-        Some(self.lineage.merged.seq).filter(|seq| *seq > 0)
+    /// The last other history whose records it has taken.
+    pub(crate) fn taken_fork(&self) -> Option<TakenFork> {
+        let Lineage { merged, has_lost_fork, .. } = self.lineage;
+        (merged.seq > 0).then_some(TakenFork { end: merged.seq, is_whole: !has_lost_fork })
     }
 
     /// Whether a run has acknowledged records that this history cannot have inherited, and has not taken yet.
@@ -78,7 +79,8 @@ impl Ledger {
         let is_merged = newest <= merged && (newest.epoch == merged.epoch || is_known());
         let Lineage { inherited, branch, .. } = self.lineage;
         let last_common = if lineage_of(run).branch == branch { inherited } else { branch };
-        newest.epoch != self.last.epoch && newest > last_common && !is_merged
+        let is_inherited = newest.epoch == inherited.epoch && newest.seq <= inherited.seq;
+        newest.epoch != self.last.epoch && newest > last_common && !is_inherited && !is_merged
     }
 
     /// The number after which a foreign run has its own records, if no common one shows it.
@@ -110,6 +112,7 @@ impl Ledger {
     }
 
     pub(crate) fn lose(&mut self, time: LostTime) {
+        self.lineage.has_lost_fork &= self.lineage.lost.is_some_and(|earlier| earlier.until >= time.from);
         self.lineage.lost = Some(time.after(self.lineage.lost));
     }
 
@@ -134,7 +137,8 @@ impl Ledger {
         // A save of the last owner can be ahead of its keeper, but only by records that were never acknowledged.
         let is_patched = self.lineage.patched > lineage_of(run).patched;
         let is_keepers_copy = self.is_live && self.is_intact && !is_patched;
-        let adds_unacknowledged = is_keepers_copy && !run.is_intact && run.newest().epoch == self.newest().epoch;
+        let is_of_last_owner = [run.newest(), run.newest_committed()].iter().any(|it| it.epoch == self.newest().epoch);
+        let adds_unacknowledged = is_keepers_copy && !run.is_intact && is_of_last_owner;
         let is_old_copy = self.is_intact && shared == Some(run.last.seq) && run.last.seq < self.epoch_start;
         if is_old_copy || (adds_unacknowledged && shared == Some(self.last.seq)) {
             return false;
@@ -157,7 +161,14 @@ impl Ledger {
         let continues_all = is_longer && self.fork_of(run) >= self.last.seq;
         let is_superseded = is_foreign && (!is_run_patched || continues_all) && self.last.seq == self.epoch_start;
         let run_remembers_own = shared.is_some() || run.before() <= self.fork_of(run);
-        is_superseded || (run.is_intact && remembers_own && !run_remembers_own && is_longer)
+        let keeps_more = remembers_own && !run_remembers_own && is_longer;
+        is_superseded || (keeps_more && (run.is_intact || self.fits_after(run)))
+    }
+
+    /// Whether a run would take all records that this history has had since the two have parted.
+    fn fits_after(&self, run: &TradeRun) -> bool {
+        let mut own = (self.fork_of(run) + 1..=self.last.seq).map(|seq| self.get(seq));
+        own.all(|record| record.is_some_and(|record| !run.horizon.covers(record.ts)))
     }
 
     /// Adds the records that this ledger lacks. Those after `own_after` are known to be from another history.
@@ -209,7 +220,10 @@ impl Ledger {
             }
         }
 
-        fork.lost.into_iter().for_each(|lost| self.lose(lost));
+        if let Some(lost) = fork.lost {
+            self.lose(lost);
+            self.lineage.has_lost_fork = true;
+        }
         fork
     }
 
