@@ -95,6 +95,8 @@ struct OtherBars {
     bars: RowBars<TradeBar>,
     closing: Vec<ClosingTrade>,
     positions: Vec<Position>,
+    /// The newest second in the stores.
+    saved_until: Option<i64>,
     /// Whether an owner has sent some of them. Its ledger comes too.
     has_state: bool,
     archived: PerInterval<Option<i64>>,
@@ -382,7 +384,8 @@ impl BarBuilder<TradeBar> {
 
         start.lost.into_iter().for_each(|lost| bars.lose(lost));
         if lacks_records {
-            bars.lose_after(&other.bars);
+            let newest = other.bars[0].iter().map(TradeBar::start).max();
+            other.saved_until.or(newest).into_iter().for_each(|ts| bars.lose_after(ts));
         }
         bars.mark_lost(&start.notes);
         let history = if outcome == Outcome::United { History::Same } else { other.history(start) };
@@ -439,6 +442,7 @@ impl BarBuilder<TradeBar> {
             other.bars.iter_mut().zip(&part.bars).for_each(|(all, more)| all.extend(more.iter_as::<TradeBar>()));
             other.closing.extend(&part.closing);
             other.positions.extend(part.positions());
+            other.saved_until = other.saved_until.max(part.bars[0].newest());
             other.archived = other.archived.max(part.archived);
             other.has_wrong_clock |= part.has_wrong_clock;
         }

@@ -120,12 +120,10 @@ impl SymbolBars<TradeBar> {
         }
     }
 
-    /// Marks what the records after the last saved bars can have reached: any of these, or an earlier trade.
-    pub(crate) fn lose_after(&mut self, stored: &RowBars<TradeBar>) {
-        if let Some(ts) = stored[0].iter().map(TradeBar::start).max() {
-            let time = LostTime { until: ts, ..LostTime::around(ts) };
-            self.lose(self.fold.lost.map_or(time, |later| later.with(time)));
-        }
+    /// Marks what the records after the last saved second can have reached: any later bar, or an earlier trade.
+    pub(crate) fn lose_after(&mut self, ts: i64) {
+        let time = LostTime { until: ts, ..LostTime::around(ts) };
+        self.lose(self.fold.lost.map_or(time, |later| later.with(time)));
     }
 
     /// Adds the bars of stores and other owners. Before `archived`, a store has them in archived rows.
