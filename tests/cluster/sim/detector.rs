@@ -62,7 +62,9 @@ pub(crate) async fn detect(network: Arc<Network>, shared: Arc<Shared>, node_info
             }
         }
         if check % CHECKS_PER_GOSSIP_ROUND == 0 {
-            gossip.run_round(&network, &nodes, &node_infos);
+            let frozen = shared.frozen.lock().unwrap().clone();
+            let awake: Vec<_> = nodes.into_iter().filter(|node| Some(&node.id) != frozen.as_ref()).collect();
+            gossip.run_round(&network, &awake, &node_infos);
         }
     }
 }

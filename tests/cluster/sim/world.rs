@@ -51,6 +51,8 @@ pub(crate) struct Shared {
     pub(crate) running_nodes: Mutex<BTreeMap<NodeId, Arc<Node>>>,
     /// The time since when a node is stopped or replaced.
     gone: Mutex<BTreeMap<NodeId, Instant>>,
+    /// The node whose process does not run. It concludes nothing from the silence of the others.
+    pub(crate) frozen: Mutex<Option<NodeId>>,
     /// The node that all publishers use while it accepts clients.
     entrance: Mutex<Option<&'static str>>,
     has_stopped_publishing: AtomicBool,
@@ -183,6 +185,7 @@ impl World {
                 nodes: Mutex::default(),
                 running_nodes: Mutex::default(),
                 gone: Mutex::default(),
+                frozen: Mutex::default(),
                 entrance: Mutex::default(),
                 has_stopped_publishing: AtomicBool::new(false),
                 expects_rising_values: AtomicBool::new(false),
@@ -541,6 +544,21 @@ impl World {
             self.network.blackhole(one, other);
             self.network.blackhole(other, one);
         }
+    }
+
+    /// Stops the process of a node for some milliseconds. It then serves requests before it hears the others again.
+    pub(crate) async fn freeze(&mut self, name: &str, milliseconds: std::ops::Range<u64>) {
+        let Some(node) = self.shared.nodes.lock().unwrap().remove(name) else { return };
+        self.shared.log(&format!("{name} freezes"));
+        *self.shared.frozen.lock().unwrap() = Some(node.id.clone());
+        self.partition(&[name]);
+        self.advance(milliseconds).await;
+
+        self.shared.log(&format!("{name} resumes"));
+        self.shared.nodes.lock().unwrap().insert(name.to_owned(), node);
+        self.advance(0..1_000).await;
+        self.heal_all();
+        *self.shared.frozen.lock().unwrap() = None;
     }
 
     /// Repairs all links.

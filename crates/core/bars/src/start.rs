@@ -37,6 +37,8 @@ pub struct Candidates {
     pub(super) in_memory: Vec<Base>,
     /// The heads of the stores, each with the time of its last change. Releases up to 0.7.0 have saved no positions.
     pub(super) in_stores: Vec<(Option<Base>, i64)>,
+    /// The highest number among those heads, and the end of their last second with trades.
+    pub(super) stored_until: Option<(u64, i64)>,
     /// Whether a node of 0.7.0 has handed over bars, which end where the provisional ones begin.
     pub(super) has_unplaced_state: bool,
     /// Whether there is anything else from a store or another node.
@@ -134,6 +136,11 @@ impl Candidates {
         self.in_memory.iter().copied().chain(in_stores).map(|base| base.position)
     }
 
+    /// The time up to which a store has trades, if its bars have more records than a ledger with this end.
+    pub fn stored_ahead_of(&self, end: Position) -> Option<i64> {
+        self.stored_until.filter(|(seq, _)| *seq > end.seq).map(|(_, ts)| ts)
+    }
+
     /// `None` while a store may still have a better head. `end` and `head` are those of the ledger.
     pub fn choose(
         &self,
@@ -148,7 +155,10 @@ impl Candidates {
 
         // Only a node of 0.7.0 can have saved a later head than those with positions.
         let unplaced_us = self.in_stores.iter().filter(|(base, _)| base.is_none()).map(|(_, at)| *at).max();
-        let placed = self.in_stores.iter().filter(|(_, at)| Some(*at) >= unplaced_us).filter_map(|(base, _)| *base);
+        let placed = self.in_stores.iter().filter(|(_, at)| Some(*at) >= unplaced_us).filter_map(|(base, at)| {
+            // United bars that have changed after their position have some of the records that a replay would add.
+            base.filter(|it| !it.is_united || it.position == end || *at <= it.position.accepted_us)
+        });
 
         // United bars may have later records already, so a replay on them is the last resort.
         let is_reliable = |base: &Base| !base.is_united || base.position == end || stores != StoreProgress::Reading;

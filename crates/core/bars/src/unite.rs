@@ -42,8 +42,12 @@ pub(super) fn unite<B: SeriesBar>(one: &B, other: &B) -> B {
 /// A version with further trades, with the gap of one that only the revision of its mark would let prevail.
 fn marked_longer<B: SeriesBar>(marked: &B, longer: &B) -> Option<B> {
     let Bar { gap, revision, .. } = *marked.bar();
-    let has_more = longer.totals()?.trades > marked.totals()?.trades;
-    let is_only_marked = gap && !longer.bar().gap && revision == longer.bar().revision.saturating_add(1);
+    let (few, more) = marked.totals().zip(longer.totals())?;
+    let has_more = more.trades > few.trades;
+
+    // A bar that has begun with a gap has no revision for it. A cancellation would be the later change.
+    let is_later = few.accepted.is_known() && more.accepted.is_known() && more.accepted.last > few.accepted.last;
+    let is_only_marked = gap && (!longer.bar().gap || is_later) && revision == longer.bar().revision.saturating_add(1);
     (has_more && is_only_marked).then(|| longer.with_bar(Bar { gap, revision, ..*longer.bar() }))
 }
 

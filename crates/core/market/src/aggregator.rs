@@ -53,6 +53,7 @@ mod partitions;
 mod punctuality;
 mod reading;
 pub(crate) mod recovery;
+mod rivals;
 mod saved;
 mod stream;
 mod summaries;

@@ -287,6 +287,13 @@ fn ledger_does_not_give_way_to_its_own_past() {
 fn revision_of_a_mark_does_not_replace_further_trades() {
     run(7_048, Storage::Folders, Hardship::AnyTime);
     run(300_060, Storage::Folders, Hardship::AnyTime);
+    run(340_020, Storage::Folders, Hardship::AnyTime);
+}
+
+#[test]
+fn united_bars_do_not_get_their_later_trades_again() {
+    saved_in_folders(300_072);
+    saved_in_folders(340_119);
 }
 
 #[test]

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use super::{BarBuilder, hours_of};
 use crate::{
-    Base, Candidates, Choice, Position, SeriesBar, Start, StoreProgress, TradeBar,
+    Base, Candidates, Choice, Interval, Position, SeriesBar, Start, StoreProgress, TradeBar,
     closing::ClosingTrade,
     fold::Fold,
     fold_wire::{StateKind, base_of_head, decode_head, kind_of_state},
@@ -70,6 +70,12 @@ struct StoredPart {
 impl StoredPart {
     fn positions(&self) -> impl Iterator<Item = Position> {
         self.heads.iter().filter_map(|head| Some(head.base?.position))
+    }
+
+    /// The number of its head, and the end of its last second.
+    fn end(&self) -> Option<(u64, i64)> {
+        let last_us = self.bars[0].newest()?.saturating_add(Interval::Second.micros() - 1);
+        Some((self.positions().map(|head| head.seq).max()?, last_us))
     }
 
     /// Whether the ledger was asked about its heads for this start.
@@ -262,6 +268,7 @@ impl BarBuilder<TradeBar> {
         }
         let heads = loading.stored.iter().flat_map(|part| &part.heads);
         candidates.in_stores = heads.map(|head| (head.base, head.changed_us)).collect();
+        candidates.stored_until = loading.stored.iter().filter_map(StoredPart::end).max();
         let is_whole = |state: &State| state.kind != StateKind::Provisional;
         candidates.has_other_bars = !loading.stored.is_empty() || loading.states.iter().any(is_whole);
         candidates.needs_rows = std::mem::take(&mut loading.needs_rows);
@@ -403,9 +410,9 @@ impl BarBuilder<TradeBar> {
         }
         let has_new_stale = bars.rebuild_stale(&start.rebuilt);
         let is_whole = bars.fold.is_exact && !bars.fold.is_united && bars.fold.lost.is_none();
-        // Without a fork, a larger version has later trades, of which the ledger is about to hear.
-        if matches!(history, History::Merged { .. }) || (history == History::Same && is_whole && start.fork.is_some()) {
-            bars.outrank(&other.bars, start.now_us);
+        let is_merged = matches!(history, History::Merged { .. });
+        if is_merged || (history == History::Same && is_whole) {
+            bars.outrank(&other.bars, is_merged || start.fork.is_some(), start.now_us);
         }
 
         if !has_marks && let Some(interruption) = start.interruption {

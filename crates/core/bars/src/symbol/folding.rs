@@ -226,13 +226,17 @@ impl SymbolBars<TradeBar> {
         self.mark_lost_time();
     }
 
-    /// Makes each exact bar a later version than those of other histories, so that it prevails in the stores.
-    pub(crate) fn outrank(&mut self, others: &RowBars<TradeBar>, now_us: i64) {
+    /// Makes each exact bar a later version than the others, so that it prevails in the stores.
+    ///
+    /// Without a fork, a larger version has later trades, of which the ledger is about to hear. Only a higher revision
+    /// must be outranked then: it is from a repair after the head, which no replay repeats.
+    pub(crate) fn outrank(&mut self, others: &RowBars<TradeBar>, has_fork: bool, now_us: i64) {
         self.series();
         for (index, others) in others.iter().enumerate() {
             for other in others {
                 let own = self.series[index].timed_at(other.start()).filter(|own| {
-                    self.can_change(index, own.bar.start)
+                    (has_fork || (other.bar.revision > own.bar.revision && !other.bar.gap))
+                        && self.can_change(index, own.bar.start)
                         && self.fold.stale.get(&(Interval::ALL[index], own.bar.start)) <= Some(&Staleness::Prices)
                 });
                 if let Some((own, later)) = own.and_then(|own| Some((own, prevailing(own.whole(), other)?))) {

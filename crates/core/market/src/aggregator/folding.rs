@@ -104,6 +104,10 @@ impl Aggregator {
             if choice == Choice::Unite && (has_histories || lacks_bars) {
                 ledger.time_since_branch().into_iter().for_each(|time| ledger.lose(time));
             }
+            // United bars then have trades that the ledger does not know, and would count again.
+            if let Some(ts) = candidates.stored_ahead_of(start.end).filter(|_| choice == Choice::Unite) {
+                ledger.refuse_until(ts);
+            }
             start.lost = ledger.lost();
             start.notes.append(&mut self.trades.at(key).notes);
         }

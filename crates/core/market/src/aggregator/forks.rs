@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use tickwire_bars::{BarNote, BarPrice, Position, TradeMutation};
+use tickwire_bars::{BarNote, BarPrice, LostTime, Position, TradeMutation};
 use tickwire_faults::mutated;
 
 use super::Aggregator;
@@ -24,7 +24,17 @@ impl Aggregator {
     pub(crate) fn merge_trades(&mut self, copy: LedgerCopy, origin: RunOrigin, now: Moment) {
         let key = self.trades.open(&copy.symbol);
         if let Some(&slot) = self.index.get(&copy.symbol) {
+            self.enter(slot, key);
+            if self.trades.at(key).ledger.has_rival(&copy.run, origin) {
+                return self.recovery.rivals.note(copy, now);
+            }
+            self.recovery.rivals.supersede(&copy);
             return self.merge_fork(slot, key, copy, origin, now);
+        }
+
+        // It would replace the copy of a keeper. A takeover reads the database anyway.
+        if origin == RunOrigin::Rival && copy.run.has_lineage() {
+            return;
         }
 
         let ledger = &mut self.trades.at(key).ledger;
@@ -203,7 +213,7 @@ impl Aggregator {
     }
 
     #[cold]
-    fn merge_fork(
+    pub(super) fn merge_fork(
         &mut self,
         slot: u32,
         key: usize,
@@ -237,11 +247,16 @@ impl Aggregator {
         }
         if let Some(lost) = lost {
             tracing::warn!(%symbol, from = lost.from, until = lost.until, "two nodes have owned the symbol for longer than they remember trades; its bars of that time have a gap");
-            self.budget.due_bars.add(&symbol);
             self.budget.acquired.note(&symbol, ReadAt::Now);
-            self.mark_traded_day(slot, lost.from, now);
-            self.mark_traded_day(slot, lost.until, now);
+            self.mark_loss(slot, lost, now);
         }
+    }
+
+    /// Marks the bars and the day of a time that the ledger has lost.
+    pub(super) fn mark_loss(&mut self, slot: u32, lost: LostTime, now: Moment) {
+        self.budget.due_bars.add(&self.symbols[slot as usize].symbol);
+        self.mark_traded_day(slot, lost.from, now);
+        self.mark_traded_day(slot, lost.until, now);
     }
 
     /// Gives a ledger that another history has replaced new keepers and new bars.

@@ -8,7 +8,7 @@ use std::{
 use tickwire_faults::mutated;
 use tickwire_pubsub::View;
 
-use super::{Aggregator, SymbolState};
+use super::{Aggregator, SymbolState, rivals::Rivals};
 use crate::{
     Moment, Quote, Rejection, Sides, Symbol, TradeTerms, ownership::SymbolReplica, publication::Publications,
     trades::Ledger, trades::RunOrigin, value::Value,
@@ -64,6 +64,7 @@ pub(super) struct Recovery {
     pub(super) unsurveyed: BTreeMap<Symbol, Option<Moment>>,
     /// The symbols whose days need a mark, unless an intact copy of their trades arrives.
     pub(super) doubtful: BTreeSet<Symbol>,
+    pub(super) rivals: Rivals,
 }
 
 impl Recovery {
@@ -108,6 +109,7 @@ impl Recovery {
     pub(super) fn release(&mut self, symbol: &Symbol) {
         self.unsurveyed.remove(symbol);
         self.doubtful.remove(symbol);
+        self.rivals.forget(symbol);
     }
 
     pub(super) fn is_unloaded(&self) -> bool {

@@ -101,7 +101,7 @@ impl Aggregator {
     /// Whether a symbol must stay, because this node still has to find out or to mark what its trades lack.
     pub(super) fn has_unsettled_trades(&self, symbol: &Symbol) -> bool {
         let has_notes = self.trades.key_of(symbol).is_some_and(|key| !self.trades.get_at(key).notes.is_empty());
-        has_notes || self.recovery.unsurveyed.contains_key(symbol)
+        has_notes || self.recovery.rivals.has(symbol) || self.recovery.unsurveyed.contains_key(symbol)
     }
 
     pub(super) fn mark_lost_days(&mut self, now: Moment) {

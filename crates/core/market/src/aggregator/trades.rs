@@ -402,6 +402,8 @@ impl Aggregator {
 
     pub(super) fn sweep_trades(&mut self, now: Moment) {
         self.mark_lost_days(now);
+        self.give_up_rivals(now);
+
         let Self { trades, index, directory, .. } = self;
         let has_replica = |symbol: &Symbol| directory.as_ref().is_some_and(|it| it.replica_of(symbol).is_some());
         trades.sweep(now.unix_us, |symbol| index.contains_key(symbol) || has_replica(symbol));

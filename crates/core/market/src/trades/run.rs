@@ -135,6 +135,16 @@ impl TradeRun {
         self.lineage.is_some() && self.before() == 0 && !self.records.is_empty()
     }
 
+    /// Releases up to 0.7.0 have sent and saved none.
+    pub(crate) fn has_lineage(&self) -> bool {
+        self.lineage.is_some()
+    }
+
+    /// The latest event time of its records.
+    pub(crate) fn newest_ts(&self) -> Option<i64> {
+        self.records.iter().map(|record| record.order().0).max()
+    }
+
     /// The record with a number.
     pub(super) fn get(&self, seq: u64) -> Option<&TradeRecord> {
         self.records.get(usize::try_from(seq.checked_sub(self.before() + 1)?).ok()?)
@@ -152,13 +162,18 @@ impl TradeRun {
     }
 
     /// The last record, with the epoch that accepted it.
-    pub(super) fn newest(&self) -> Stamp {
+    pub(crate) fn newest(&self) -> Stamp {
         self.stamp_at(self.last.seq)
     }
 
     /// The same for the last record that may have been acknowledged.
     pub(super) fn newest_committed(&self) -> Stamp {
-        self.stamp_at(self.last.seq.saturating_sub(self.uncommitted))
+        self.stamp_at(self.committed())
+    }
+
+    /// The number of that record.
+    pub(super) fn committed(&self) -> u64 {
+        self.last.seq.saturating_sub(self.uncommitted)
     }
 
     /// The same for any record of this epoch, or for the last one before it.

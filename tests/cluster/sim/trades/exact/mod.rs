@@ -263,6 +263,13 @@ fn any_storage(seed: u64) -> Storage {
     if (seed / 24).is_multiple_of(2) { Storage::Folders } else { Storage::Shared }
 }
 
+fn freezes(seed: u64) -> u64 {
+    run(seed, Setup::cluster(seed, any_storage(seed)), 2, async |run| {
+        let name = run.any_name();
+        run.world.freeze(name, 1_000..20_000).await;
+    })
+}
+
 pub(super) fn partitions(seed: u64) -> u64 {
     let setup = Setup { demand: Demand::ExactFigures, ..Setup::cluster(seed, Storage::Folders) };
     run(seed, setup, 2, async |run| run.partition().await)
@@ -271,6 +278,18 @@ pub(super) fn partitions(seed: u64) -> u64 {
 fn partition_with_one_database(seed: u64) -> u64 {
     let setup = Setup { demand: Demand::Marked, ..Setup::cluster(seed, Storage::Shared) };
     run(seed, setup, 1, async |run| run.partition().await)
+}
+
+/// Only the saves of a node that is cut off tell of its trades, so it crashes when both sides have saved some.
+fn crash_behind_a_partition(seed: u64) -> u64 {
+    let setup = Setup { demand: Demand::Marked, ..Setup::cluster(seed, Storage::Shared) };
+    run(seed, setup, 1, async |run| {
+        let name = run.any_name();
+        run.world.partition(&[name]);
+        run.world.advance(7_000..12_000).await;
+        run.world.crash(name);
+        run.world.advance(45_000..46_000).await;
+    })
 }
 
 fn partition_beyond_the_ledgers(seed: u64) -> u64 {
@@ -306,6 +325,11 @@ fn any_seed_single_faults_leave_the_day_exact_without_a_store() {
 #[test]
 fn any_seed_crashes_of_a_lone_node_cost_nothing() {
     try_all(crashes_of_a_lone_node);
+}
+
+#[test]
+fn any_seed_freezes_cost_nothing() {
+    try_all(freezes);
 }
 
 #[test]
@@ -376,6 +400,7 @@ fn crash_before_the_first_head_after_a_loss_is_marked() {
 #[test]
 fn unacknowledged_trades_of_a_restarted_owner_cause_no_gap() {
     single_faults_with_folders(320_075);
+    single_faults_with_a_database(2_049);
 }
 
 #[test]
@@ -392,4 +417,34 @@ fn loss_is_marked_although_the_clock_of_the_lost_owner_was_behind() {
 #[test]
 fn day_gets_the_mark_of_its_bars() {
     double_faults(100_029);
+}
+
+#[test]
+fn fork_is_found_although_both_sides_have_raised_their_epochs() {
+    partition_beyond_the_ledgers(1_033);
+    partition_beyond_the_ledgers(1_054);
+}
+
+#[test]
+fn save_of_another_owner_is_marked_if_its_ledger_never_comes() {
+    for seed in [26, 32, 45] {
+        crash_behind_a_partition(seed);
+    }
+}
+
+#[test]
+fn replayed_bar_prevails_over_its_repaired_version() {
+    freezes(2_069);
+}
+
+#[test]
+fn time_after_the_last_save_of_a_fork_is_marked() {
+    double_faults(340_190);
+}
+
+#[test]
+fn saves_of_the_next_owner_cost_a_frozen_one_nothing() {
+    freezes(25);
+    freezes(27);
+    freezes(2_093);
 }

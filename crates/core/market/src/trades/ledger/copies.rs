@@ -92,7 +92,9 @@ impl Ledger {
         let has_others = match shared {
             Some(shared) => shared < self.last.seq,
             None => {
-                self.last.seq > 0 && run.last.epoch != self.last.epoch && self.newest() > lineage_of(&run).inherited
+                let Lineage { inherited, branch, .. } = lineage_of(&run);
+                let is_other = self.newest() > inherited || self.lineage.branch > branch;
+                self.last.seq > 0 && run.last.epoch != self.last.epoch && is_other
             }
         };
         let former = self.all();
@@ -171,7 +173,7 @@ impl Ledger {
         self.epoch_start = run.epoch_start;
         self.lineage = lineage_of(run);
         self.is_intact = run.is_intact;
-        self.committed = run.last.seq.saturating_sub(run.uncommitted);
+        self.committed = run.committed();
         self.unattended_until = run.unattended_until;
     }
 }

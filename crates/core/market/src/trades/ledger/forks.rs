@@ -42,7 +42,7 @@ impl Ledger {
         let is_foreign = self.is_foreign(&run);
         if !self.should_adopt(&run, origin, shared, is_foreign) {
             let own_after = shared.or(is_foreign.then(|| self.fork_of(&run)));
-            return self.resubmit(run, own_after);
+            return self.resubmit(run, own_after, origin);
         }
 
         let former = self.all();
@@ -61,13 +61,24 @@ impl Ledger {
         self.epoch_start = self.last.seq;
         self.tenure = tenure;
         self.committed = 0;
-        Fork { adopted_until: Some(self.epoch_start), ..self.resubmit(former, Some(own_after)) }
+        Fork { adopted_until: Some(self.epoch_start), ..self.resubmit(former, Some(own_after), RunOrigin::Node) }
     }
 
     /// The last other history whose records it has taken.
     pub(crate) fn taken_fork(&self) -> Option<TakenFork> {
         let Lineage { merged, has_lost_fork, .. } = self.lineage;
         (merged.seq > 0).then_some(TakenFork { end: merged.seq, is_whole: !has_lost_fork })
+    }
+
+    /// Whether a run is a save of another history that may go on beside this one.
+    pub(crate) fn has_rival(&self, run: &TradeRun, origin: RunOrigin) -> bool {
+        let is_partial = match origin {
+            RunOrigin::Node | RunOrigin::Folder => false,
+            RunOrigin::Database => !run.is_intact || self.shared_until(run).is_none(),
+            RunOrigin::Rival => true,
+        };
+        let is_other = || self.is_foreign(run) || self.lacks_trades_of(run, run.committed());
+        is_partial && self.is_live && self.is_intact && run.has_lineage() && is_other()
     }
 
     /// Whether a run has acknowledged records that this history cannot have inherited, and has not taken yet.
@@ -157,8 +168,10 @@ impl Ledger {
             return (run.is_intact && remembers_own) || (is_foreign && is_longer);
         }
 
-        // Without records of its own, a ledger has nothing to lose, and only the run knows whether it is intact.
-        let continues_all = is_longer && self.fork_of(run) >= self.last.seq;
+        // Without records of its own, a ledger has nothing to lose, and only the run knows whether it is intact,
+        // unless it has begun at the end of this one.
+        let knows_start = is_keepers_copy && lineage_of(run).inherited == self.newest();
+        let continues_all = is_longer && self.fork_of(run) >= self.last.seq && !knows_start;
         let is_superseded = is_foreign && (!is_run_patched || continues_all) && self.last.seq == self.epoch_start;
         let run_remembers_own = shared.is_some() || run.before() <= self.fork_of(run);
         let keeps_more = remembers_own && !run_remembers_own && is_longer;
@@ -172,17 +185,19 @@ impl Ledger {
     }
 
     /// Adds the records that this ledger lacks. Those after `own_after` are known to be from another history.
-    fn resubmit(&mut self, run: TradeRun, own_after: Option<u64>) -> Fork {
+    fn resubmit(&mut self, run: TradeRun, own_after: Option<u64>, origin: RunOrigin) -> Fork {
         let mut fork = Fork { newest_ts: self.newest_ts, ..Fork::default() };
         if mutated(TradeMutation::ForkDropped) {
             return fork;
         }
-        let committed = run.last.seq.saturating_sub(run.uncommitted);
+        let committed = run.committed();
+        // Two owners that share a database outbid each other with epochs, which then say little about their fork.
+        let own_after = own_after.filter(|after| !self.lacks_trades_of(&run, committed.min(*after)));
         let own_after = own_after.unwrap_or_else(|| self.known_until(&run));
 
         if own_after < committed {
             let has_further_fork = lineage_of(&run).merged > self.lineage.merged;
-            self.lineage.merged = run.newest();
+            self.lineage.merged = self.lineage.merged.max(run.newest());
             // The other side may have applied a change that it has forgotten since.
             let has_forgotten = run.before() > own_after.min(self.lineage.branch.seq.max(lineage_of(&run).branch.seq));
             let keeps_loss = has_forgotten || has_further_fork;
@@ -197,6 +212,14 @@ impl Ledger {
                 later.inherited_ts
             };
             fork.lose(LostTime::around(since.unwrap_or(until)).from);
+            fork.lose(until);
+        }
+
+        // An owner that has acknowledged unknown trades may have gone on after the end of its save.
+        let may_go_on = origin != RunOrigin::Node && !run.is_intact && own_after < committed;
+        if let Some(end) = run.newest_ts().filter(|_| may_go_on && self.lacks_trades_of(&run, committed)) {
+            let LostTime { from, until } = LostTime::around(end);
+            fork.lose(from);
             fork.lose(until);
         }
 
@@ -230,10 +253,15 @@ impl Ledger {
     /// The number up to which a run without a common record is taken for an old copy. Its epoch makes it look like
     /// one, unless it has an acknowledged trade that this ledger has never had.
     fn known_until(&self, run: &TradeRun) -> u64 {
-        let committed = run.records.iter().rev().skip(position(run.uncommitted));
-        let mut trades = committed.filter(|record| record.action == TradeAction::New && !record.id.is_empty());
-        let has_diverged = trades.any(|trade| !self.forgotten.covers(trade.ts) && self.find(trade).is_none());
+        let has_diverged = self.lacks_trades_of(run, run.committed());
         if has_diverged && run.last.epoch != self.lineage.merged.epoch { 0 } else { run.last.seq }
+    }
+
+    /// Whether a run has a trade up to a number that this ledger has certainly never had.
+    fn lacks_trades_of(&self, run: &TradeRun, until: u64) -> bool {
+        let records = run.records.iter().take(position(until.saturating_sub(run.before())));
+        let mut trades = records.filter(|record| record.action == TradeAction::New && !record.id.is_empty());
+        trades.any(|trade| !self.forgotten.covers(trade.ts) && self.find(trade).is_none())
     }
 
     /// How often this ledger has each trade without an id. An earlier merge may have added those of a run.
