@@ -90,6 +90,15 @@ pub struct Start {
 }
 
 impl Start {
+    /// The replay for bars that already have the trades up to the one that was accepted at a time.
+    pub(super) fn replay_after(&self, accepted_us: Option<i64>) -> impl Iterator<Item = &TradeWork> {
+        let is_last = |work: &TradeWork| work.trade().is_some_and(|trade| Some(trade.accepted_us) == accepted_us);
+        let known = self.replay.iter().rposition(is_last).map_or(0, |last| last + 1);
+
+        let (earlier, later) = self.replay.split_at(known);
+        earlier.iter().filter(|work| work.trade().is_none()).chain(later)
+    }
+
     /// Whether bars at a position have records that the ledger has not heard of.
     pub(super) fn is_behind(&self, position: Position) -> bool {
         // A fork can be longer than the ledger that has taken it, if it had forgotten some of its records.
@@ -155,10 +164,7 @@ impl Candidates {
 
         // Only a node of 0.7.0 can have saved a later head than those with positions.
         let unplaced_us = self.in_stores.iter().filter(|(base, _)| base.is_none()).map(|(_, at)| *at).max();
-        let placed = self.in_stores.iter().filter(|(_, at)| Some(*at) >= unplaced_us).filter_map(|(base, at)| {
-            // United bars that have changed after their position have some of the records that a replay would add.
-            base.filter(|it| !it.is_united || it.position == end || *at <= it.position.accepted_us)
-        });
+        let placed = self.in_stores.iter().filter(|(_, at)| Some(*at) >= unplaced_us).filter_map(|(base, _)| *base);
 
         // United bars may have later records already, so a replay on them is the last resort.
         let is_reliable = |base: &Base| !base.is_united || base.position == end || stores != StoreProgress::Reading;

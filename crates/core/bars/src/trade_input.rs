@@ -101,6 +101,15 @@ impl BarTrade {
 }
 
 impl TradeWork {
+    /// The trade that it adds or removes.
+    pub(super) fn trade(&self) -> Option<&BarTrade> {
+        match self {
+            Self::Trade(trade) => Some(trade),
+            Self::Old(trade, _) => Some(trade),
+            _ => None,
+        }
+    }
+
     /// Passes on the work for the trades of a batch, in order.
     #[inline]
     pub(super) fn for_each(trades: &TapTrades<'_>, facts: &LedgerFacts<'_>, take: impl FnMut(Self)) {

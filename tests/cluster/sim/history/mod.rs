@@ -294,6 +294,7 @@ fn revision_of_a_mark_does_not_replace_further_trades() {
 fn united_bars_do_not_get_their_later_trades_again() {
     saved_in_folders(300_072);
     saved_in_folders(340_119);
+    run(2_152, Storage::Folders, Hardship::AnyTime);
 }
 
 #[test]

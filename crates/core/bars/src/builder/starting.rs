@@ -16,6 +16,7 @@ use crate::{
     packed::PackedBars,
     saved::{RowBars, SavedSymbolBars},
     symbol::{History, PerInterval, SymbolBars},
+    trade_input::TradeWork,
     unite::unite_same,
     wire::{decode_symbol, encode_symbol},
 };
@@ -297,8 +298,8 @@ impl BarBuilder<TradeBar> {
         self.loading.get(symbol).and_then(|loading| loading.since).is_some_and(|since| since.elapsed() < READER_WAIT)
     }
 
-    /// Brings the bars of a symbol to the end of its ledger. `replay` applies the records after the chosen head.
-    pub(crate) fn start(&mut self, symbol: &Symbol, start: &Start, replay: impl FnOnce(&mut Self)) {
+    /// Brings the bars of a symbol to the end of its ledger. `apply` gets the work of the replay.
+    pub(crate) fn start(&mut self, symbol: &Symbol, start: &Start, mut apply: impl FnMut(&mut Self, &TradeWork)) {
         if self.is_full_for(symbol) {
             self.loading.remove(symbol);
             return self.refuse(symbol);
@@ -325,9 +326,10 @@ impl BarBuilder<TradeBar> {
                     return self.due_starts.add(symbol);
                 };
                 base.continue_in(hours_of(&self.calendar, self.since, symbol), self.symbols.remove(symbol).as_ref());
+                let known_until = base.accepted_beyond_position();
                 self.refused.remove(symbol);
                 self.symbols.get_or_insert_with(symbol, || base);
-                replay(self);
+                start.replay_after(known_until).for_each(|work| apply(self, work));
             }
         }
 

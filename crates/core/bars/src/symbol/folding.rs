@@ -78,6 +78,12 @@ impl SymbolBars<TradeBar> {
         }
     }
 
+    /// When the last trade of united bars was accepted, if they have taken a part that was ahead of their ledger.
+    pub(crate) fn accepted_beyond_position(&mut self) -> Option<i64> {
+        let day = self.series()[Interval::Day.index()].newest_first().next()?;
+        Some(day.totals.accepted.last).filter(|last| self.fold.is_united && *last > self.fold.position.accepted_us)
+    }
+
     fn note_newest_day(&mut self) {
         self.newest_day = self.series[Interval::Day.index()].newest_start().unwrap_or(i64::MIN);
     }

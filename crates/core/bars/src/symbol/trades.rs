@@ -146,7 +146,11 @@ impl<B: SeriesBar> SymbolBars<B> {
             starts.dedup();
             for start in starts {
                 if let Some((prices, source)) = self.rebuilt(interval, start, remembered) {
-                    self.change_bar(index, start, |bar| bar.with_prices(&prices));
+                    self.change_bar(index, start, |old| {
+                        let new = old.with_prices(&prices);
+                        // A shorter bar with a gap may still show a removed price.
+                        if prices.bar.gap && new.bar != old.bar { new.with_lost_change() } else { new }
+                    });
                     rebuilt[source as usize].insert((index, start));
                     if matches!(source, Source::ShorterBars) && !self.knows_sources(interval, start) {
                         self.fold.note_stale((interval, start), Staleness::Prices);

@@ -197,8 +197,5 @@ impl Counts {
 fn apply_start(builder: &mut BarBuilder<TradeBar>, symbol: &Symbol, start: &Start) {
     // The metrics have counted these trades when they were accepted.
     let mut uncounted = Counts::default();
-    let replay = |builder: &mut BarBuilder<TradeBar>| {
-        start.replay.iter().for_each(|work| uncounted.apply_work(builder, symbol, work));
-    };
-    builder.start(symbol, start, replay);
+    builder.start(symbol, start, |builder, work| uncounted.apply_work(builder, symbol, work));
 }

@@ -9,7 +9,7 @@ use tickwire_pubsub::{MemberState, Stamp, View};
 use super::{Aggregator, summaries::ACTIVE_WITHIN};
 use crate::{
     Moment, Symbol,
-    ownership::{ClaimMessage, Directory},
+    ownership::{Claim, ClaimMessage, Directory},
     trades::{LedgerCopy, Standing},
 };
 
@@ -87,12 +87,17 @@ impl Aggregator {
         let lost: Vec<_> = lost.map(|member| &member.node).collect();
 
         for trades in self.trades.iter_mut().filter(|trades| !self.index.contains_key(&trades.symbol)) {
-            let Some(owner) = directory.last_claim(&trades.symbol).map(|last| last.claim.owner) else { continue };
+            let Some(Claim { owner, epoch, .. }) = directory.last_claim(&trades.symbol).map(|last| last.claim) else {
+                continue;
+            };
             let is_replica_node = view.replica_nodes(trades.symbol.as_str(), &owner).any(|node| node == view.local());
             if trades.standing == Standing::Current && !is_replica_node {
                 trades.standing = Standing::Superseded;
             }
-            if trades.standing == Standing::Superseded && lost.iter().any(|node| **node != owner) {
+
+            // An owner that has taken over since may have been that keeper itself.
+            let has_taken_over = epoch.clock != trades.ledger.epoch().clock;
+            if trades.standing == Standing::Superseded && lost.iter().any(|node| **node != owner || has_taken_over) {
                 trades.ledger.is_intact = false;
             }
         }

@@ -438,6 +438,16 @@ fn replayed_bar_prevails_over_its_repaired_version() {
 }
 
 #[test]
+fn old_copy_is_not_intact_after_the_crash_of_a_keeper_that_has_taken_over() {
+    double_faults(2_194);
+}
+
+#[test]
+fn bar_takes_the_gap_of_a_shorter_one_with_its_price() {
+    partition_beyond_the_ledgers(2_077);
+}
+
+#[test]
 fn time_after_the_last_save_of_a_fork_is_marked() {
     double_faults(340_190);
 }
