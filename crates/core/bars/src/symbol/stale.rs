@@ -81,6 +81,10 @@ impl SymbolBars<TradeBar> {
                 }
                 _ if staleness == Staleness::Doubt => {}
                 _ if staleness == Staleness::Prices && self.merge_prices(*place) => {}
+                // The shorter bars that it needs have become stale since this start was planned.
+                _ if staleness == Staleness::Prices && self.fold.is_complete && self.has_shorter_stale(place.0) => {
+                    continue;
+                }
                 part if self.fold.is_complete => self.mark_stale(*place, part),
                 _ => {
                     left += 1;
@@ -92,6 +96,10 @@ impl SymbolBars<TradeBar> {
         }
         self.closing.note_changed_bars();
         self.fold.stale.len() > left
+    }
+
+    fn has_shorter_stale(&self, interval: Interval) -> bool {
+        self.fold.stale.first_key_value().is_some_and(|((shortest, _), _)| *shortest < interval)
     }
 
     fn replace_stale(

@@ -151,6 +151,9 @@ impl Aggregator {
         let summary = trades.summary.take();
         trades.standing = Standing::Current;
         trades.has_tapped_update = false;
+        if trades.ledger.taken_fork().is_some() {
+            self.budget.acquired.note(&symbol, ReadAt::AfterNextSaves);
+        }
 
         self.trades.forks.extend(given_up.map(|run| copy_with(symbol, run, summary)));
         self.expect_fork(slot, now);
@@ -243,6 +246,8 @@ impl Aggregator {
         }
 
         if has_diverged || lost.is_some() {
+            // The other owner may still be saving its bars, and the own ones must prevail over those.
+            self.budget.acquired.note(&symbol, ReadAt::AfterNextSaves);
             metrics::trades_overlapped(lost.is_none());
         }
         if let Some(lost) = lost {

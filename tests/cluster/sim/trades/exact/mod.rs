@@ -423,6 +423,7 @@ fn day_gets_the_mark_of_its_bars() {
 fn fork_is_found_although_both_sides_have_raised_their_epochs() {
     partition_beyond_the_ledgers(1_033);
     partition_beyond_the_ledgers(1_054);
+    partition_beyond_the_ledgers(3_105);
 }
 
 #[test]
@@ -445,6 +446,21 @@ fn old_copy_is_not_intact_after_the_crash_of_a_keeper_that_has_taken_over() {
 #[test]
 fn bar_takes_the_gap_of_a_shorter_one_with_its_price() {
     partition_beyond_the_ledgers(2_077);
+}
+
+#[test]
+fn save_with_only_a_correction_is_a_fork() {
+    double_faults(3_129);
+}
+
+#[test]
+fn bar_prevails_over_the_last_save_of_the_other_side() {
+    partition_with_one_database(3_107);
+}
+
+#[test]
+fn day_waits_for_its_doubtful_minutes() {
+    partitions(3_044);
 }
 
 #[test]

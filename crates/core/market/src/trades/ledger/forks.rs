@@ -86,7 +86,8 @@ impl Ledger {
         let newest = run.newest_committed();
         let merged = self.lineage.merged;
         // A fork can have gone on in a later epoch before it was taken.
-        let is_known = || run.records.iter().all(|record| !record.id.is_empty() && self.find(record).is_some());
+        let has = |record: &TradeRecord| !record.id.is_empty() && self.find(record).is_some() && !self.lacks(record);
+        let is_known = || run.records.iter().all(has);
         let is_merged = newest <= merged && (newest.epoch == merged.epoch || is_known());
         let Lineage { inherited, branch, .. } = self.lineage;
         let last_common = if lineage_of(run).branch == branch { inherited } else { branch };
@@ -96,6 +97,13 @@ impl Ledger {
 
     /// The number after which a foreign run has its own records, if no common one shows it.
     fn fork_of(&self, run: &TradeRun) -> u64 {
+        let first = self.before().max(run.before());
+        let is_known = first <= self.last.seq && first <= run.last.seq;
+        let differs = is_known && run.position_at(first).is_some_and(|position| !self.contains(position));
+        self.fork_by_lineage(run).min(if differs { first.saturating_sub(1) } else { u64::MAX })
+    }
+
+    fn fork_by_lineage(&self, run: &TradeRun) -> u64 {
         let Lineage { inherited, branch, .. } = self.lineage;
         if lineage_of(run).branch != branch {
             return if self.is_parent_of(run) { lineage_of(run).branch.seq } else { branch.seq };
@@ -257,11 +265,18 @@ impl Ledger {
         if has_diverged && run.last.epoch != self.lineage.merged.epoch { 0 } else { run.last.seq }
     }
 
-    /// Whether a run has a trade up to a number that this ledger has certainly never had.
+    /// Whether this ledger lacks any record of a run up to a number.
     fn lacks_trades_of(&self, run: &TradeRun, until: u64) -> bool {
-        let records = run.records.iter().take(position(until.saturating_sub(run.before())));
-        let mut trades = records.filter(|record| record.action == TradeAction::New && !record.id.is_empty());
-        trades.any(|trade| !self.forgotten.covers(trade.ts) && self.find(trade).is_none())
+        run.records.iter().take(position(until.saturating_sub(run.before()))).any(|record| self.lacks(record))
+    }
+
+    /// Whether it has certainly never had a record.
+    fn lacks(&self, record: &TradeRecord) -> bool {
+        match record.action {
+            _ if record.id.is_empty() => false,
+            TradeAction::New => !self.forgotten.covers(record.ts) && self.find(record).is_none(),
+            _ => self.find(record).is_some_and(|known| replaces(record, &known)),
+        }
     }
 
     /// How often this ledger has each trade without an id. An earlier merge may have added those of a run.
