@@ -97,9 +97,13 @@ impl Aggregator {
 
             // An owner that has taken over since may have been that keeper itself.
             let has_taken_over = epoch.clock != trades.ledger.epoch().clock;
-            if trades.standing == Standing::Superseded && lost.iter().any(|node| **node != owner || has_taken_over) {
-                trades.ledger.is_intact = false;
-            }
+            let has_lost_keeper = lost.iter().any(|node| **node != owner || has_taken_over);
+            trades.ledger.is_intact &= match trades.standing {
+                Standing::Current => true,
+                Standing::Superseded => !has_lost_keeper,
+                // The trade log of a node without peers was complete only until it got some.
+                Standing::Saved => !lost.contains(&&owner),
+            };
         }
     }
 

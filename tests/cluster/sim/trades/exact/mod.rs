@@ -464,6 +464,11 @@ fn day_waits_for_its_doubtful_minutes() {
 }
 
 #[test]
+fn copy_from_the_log_is_not_intact_once_its_owner_has_gone_on() {
+    double_faults(4_017);
+}
+
+#[test]
 fn time_after_the_last_save_of_a_fork_is_marked() {
     double_faults(340_190);
 }
