@@ -319,7 +319,7 @@ impl<B: SeriesBar> BarBuilder<B> {
     /// Keeps the rows of bars that leave the memory for the next save.
     fn leave_behind(&mut self, symbol: &Symbol, bars: &mut SymbolBars<B>, now: i64) {
         let mut budget = Budget::UNLIMITED;
-        bars.saving.changed();
+        bars.saving.leave();
         bars.take_unsaved(symbol, now, true, &mut budget, &mut self.left_behind);
     }
 

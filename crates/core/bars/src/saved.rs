@@ -204,6 +204,13 @@ impl Saving {
         }
     }
 
+    /// The next save is the last one. Another row may then replace its newest row before that is stored, so it must
+    /// archive all complete bars.
+    pub(super) fn leave(&mut self) {
+        self.is_changed = true;
+        self.is_revised = true;
+    }
+
     /// The store may have none of these bars.
     pub(super) fn not_saved(&mut self) {
         (self.is_changed, self.archived, self.returned) = (true, Default::default(), None);

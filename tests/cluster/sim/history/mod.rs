@@ -298,6 +298,11 @@ fn united_bars_do_not_get_their_later_trades_again() {
 }
 
 #[test]
+fn bars_stay_saved_if_their_symbol_returns_at_once() {
+    run(3_107, Storage::Folders, Hardship::AnyTime);
+}
+
+#[test]
 fn simulator_finds_each_mutation_of_history() {
     check_found(FOUND, HistoryMutation::ALL);
 }

@@ -124,7 +124,10 @@ impl NodeBars {
             trades.take(&mut unsaved);
         }
 
-        save_changes(&*store, unsaved.changes, unsaved.unread).await.unwrap();
+        // Empty commits to a slow disk would leave no time for collecting bars.
+        if !unsaved.changes.is_empty() {
+            save_changes(&*store, unsaved.changes, unsaved.unread).await.unwrap();
+        }
         trades.confirm(true);
     }
 

@@ -68,7 +68,13 @@ impl Aggregator {
         let contains = |position| ledger.contains(position);
         let Some(choice) = candidates.choose(ledger.position(), head, contains, stores) else { return false };
 
-        let (valid, invalid) = candidates.positions().partition(|position| contains(*position));
+        let (valid, invalid): (Vec<_>, Vec<_>) = candidates.positions().partition(|position| contains(*position));
+        // Without their ledger, the bars of another history would pass for lost parts.
+        let has_unknown_fork = ledger.taken_fork().is_none() && invalid.iter().any(|it| it.seq > ledger.before());
+        if has_unknown_fork && key.is_some_and(|key| now.unix_us < self.trades.get_at(key).fork_expected_until_us) {
+            return false;
+        }
+
         let mut start = Start {
             end: ledger.position(),
             choice,

@@ -39,7 +39,7 @@ pub(crate) struct SymbolTrades {
     pub(crate) summary: Option<(EncodedSummary, u64)>,
     /// What its bars must learn when they have all records.
     pub(crate) notes: Vec<BarNote>,
-    /// Until when readers wait for the trade of a last price that has come without it.
+    /// Until when the trades of another history are awaited, whose last price or bars have come without them.
     pub(crate) fork_expected_until_us: i64,
     /// Whether its bars are saved or copied, so that they can be continued from a head.
     has_heads: bool,

@@ -478,4 +478,5 @@ fn saves_of_the_next_owner_cost_a_frozen_one_nothing() {
     freezes(25);
     freezes(27);
     freezes(2_093);
+    freezes(5_094);
 }
