@@ -281,6 +281,7 @@ fn outdated_ledger_gives_way_to_a_longer_one_in_a_later_folder() {
 #[test]
 fn ledger_does_not_give_way_to_its_own_past() {
     saved_in_folders(320_069);
+    run(6_122, Storage::Folders, Hardship::AnyTime);
 }
 
 #[test]

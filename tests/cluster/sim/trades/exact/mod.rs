@@ -424,6 +424,7 @@ fn fork_is_found_although_both_sides_have_raised_their_epochs() {
     partition_beyond_the_ledgers(1_033);
     partition_beyond_the_ledgers(1_054);
     partition_beyond_the_ledgers(3_105);
+    partition_beyond_the_ledgers(6_042);
 }
 
 #[test]

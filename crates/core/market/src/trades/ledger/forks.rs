@@ -53,7 +53,7 @@ impl Ledger {
 
         // Readers must not take the other records for new ones.
         self.lineage = self.next_lineage(former.last.epoch);
-        if origin == RunOrigin::Database && former.last.seq == former.epoch_start {
+        if origin == RunOrigin::Database {
             // A takeover has found a later save, whose owner may have gone on.
             self.note_branch();
         }
@@ -180,7 +180,8 @@ impl Ledger {
         // unless it has begun at the end of this one.
         let knows_start = is_keepers_copy && lineage_of(run).inherited == self.newest();
         let continues_all = is_longer && self.fork_of(run) >= self.last.seq && !knows_start;
-        let is_superseded = is_foreign && (!is_run_patched || continues_all) && self.last.seq == self.epoch_start;
+        let is_later = is_foreign && (is_longer || run.newest() > self.newest());
+        let is_superseded = is_later && (!is_run_patched || continues_all) && self.last.seq == self.epoch_start;
         let run_remembers_own = shared.is_some() || run.before() <= self.fork_of(run);
         let keeps_more = remembers_own && !run_remembers_own && is_longer;
         is_superseded || (keeps_more && (run.is_intact || self.fits_after(run)))
