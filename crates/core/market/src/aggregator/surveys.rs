@@ -4,7 +4,7 @@ use std::{sync::atomic::Ordering, time::Duration};
 
 use tickwire_bars::TradeMutation;
 use tickwire_faults::mutated;
-use tickwire_pubsub::{MemberState, Stamp, View};
+use tickwire_pubsub::{Stamp, View};
 
 use super::{Aggregator, summaries::ACTIVE_WITHIN};
 use crate::{
@@ -83,8 +83,8 @@ impl Aggregator {
     pub(super) fn review_copies(&mut self, next: &View) {
         let Some(directory) = &self.directory else { return };
         let view = directory.view();
-        let lost = view.members().iter().filter(|it| it.state != MemberState::Draining && !next.is_alive(&it.node));
-        let lost: Vec<_> = lost.map(|member| &member.node).collect();
+        // A draining node can crash too, while it has the only copy of a symbol that it has just handed over.
+        let lost: Vec<_> = view.members().iter().map(|it| &it.node).filter(|node| !next.is_alive(node)).collect();
 
         for trades in self.trades.iter_mut().filter(|trades| !self.index.contains_key(&trades.symbol)) {
             let Some(Claim { owner, epoch, .. }) = directory.last_claim(&trades.symbol).map(|last| last.claim) else {

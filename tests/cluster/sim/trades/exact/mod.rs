@@ -401,6 +401,7 @@ fn crash_before_the_first_head_after_a_loss_is_marked() {
 fn unacknowledged_trades_of_a_restarted_owner_cause_no_gap() {
     single_faults_with_folders(320_075);
     single_faults_with_a_database(2_049);
+    single_faults_with_folders(8_155);
 }
 
 #[test]
@@ -467,6 +468,12 @@ fn day_waits_for_its_doubtful_minutes() {
 #[test]
 fn copy_from_the_log_is_not_intact_once_its_owner_has_gone_on() {
     double_faults(4_017);
+}
+
+#[test]
+fn old_copy_is_not_intact_after_the_crash_of_a_draining_node() {
+    double_faults(8_060);
+    double_faults(8_399);
 }
 
 #[test]

@@ -45,7 +45,13 @@ impl Ledger {
             return self.resubmit(run, own_after, origin);
         }
 
-        let former = self.all();
+        let mut former = self.all();
+        // The keeper's copy has all that the last owner has acknowledged, and a save of that owner can have more.
+        let is_unused_save = !self.is_intact && self.last.seq == self.epoch_start;
+        if is_unused_save && run.is_intact && origin == RunOrigin::Node && run.newest().epoch == self.newest().epoch {
+            former.uncommitted = former.last.seq.saturating_sub(run.last.seq);
+        }
+
         let tenure = self.tenure;
         self.replace(run);
         self.extend_back(&former);
