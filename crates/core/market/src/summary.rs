@@ -216,6 +216,15 @@ impl Summary {
         self.stated.remove(old);
     }
 
+    /// Repeats what [`remove`](Self::remove) could not do while `remembered` had later records too.
+    #[cold]
+    pub(crate) fn repair(&mut self, remembered: &mut dyn Remembered) {
+        if self.awaits_bars {
+            self.version += 1;
+            self.traded.iter_mut().for_each(|traded| traded.repair(remembered));
+        }
+    }
+
     /// Notes that a price of a trading day is missing at an event time.
     #[cold]
     pub(crate) fn note_missing(&mut self, series: BarPrice, day: i64, ts: i64, now_us: i64) {

@@ -205,6 +205,12 @@ impl Remembered for LedgerTrades<'_> {
 }
 
 impl OwnDay {
+    /// Follows the bookings of records that the ledger has got all at once.
+    pub(super) fn catch_up(&mut self, ledger: &Ledger) {
+        let mut read = ReadTrades { second: self.read.second, count: 0 };
+        self.summary.repair(&mut LedgerTrades { ledger, session: &mut self.session, read: &mut read });
+    }
+
     /// Adds or removes the trades of a booking.
     #[inline]
     pub(super) fn book(&mut self, booking: &Booking, ledger: &Ledger, now: Moment) {

@@ -200,6 +200,7 @@ impl Aggregator {
             let accepted = Moment { unix_us: record.booked_us(), ..now };
             booking.iter().for_each(|booking| day.book(booking, ledger, accepted));
         }
+        day.catch_up(ledger);
         interrupted_us.into_iter().for_each(|at_us| day.summary.note_interruption(at_us));
     }
 
@@ -292,6 +293,7 @@ impl Aggregator {
             self.traded[place].add(booking);
             self.add_to_day(slot, key, booking, now);
         }
+        self.symbols[slot as usize].day.catch_up(&self.trades.at(key).ledger);
 
         let has_removed_last = bookings.iter().any(|it| it.is_last_changed && it.change.removed.is_some());
         if self.take_last_price(slot, key, has_removed_last) {

@@ -221,6 +221,17 @@ impl Series {
         !close.needs_repair
     }
 
+    /// Builds doubtful prices of the day again, if all of its trades are remembered.
+    pub(super) fn repair(&mut self, remembered: &mut dyn Remembered) {
+        if let Some(day) = self.current.as_mut().filter(|day| day.needs_repair && day.import == 0)
+            && let Some(count) = day.prices.as_ref().map(|prices| prices.count)
+            && let Some(prices) = Prices::rebuilt(day.start, i64::MIN..=i64::MAX, count, remembered)
+        {
+            day.prices = Some(prices);
+            day.needs_repair = false;
+        }
+    }
+
     pub(super) fn note_missing(&mut self, day: i64, ts: i64, now_us: i64) {
         if let Some(current) = self.current.as_mut().filter(|current| current.start == day) {
             current.gap_us = Some(now_us);

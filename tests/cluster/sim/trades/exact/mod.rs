@@ -426,6 +426,7 @@ fn fork_is_found_although_both_sides_have_raised_their_epochs() {
     partition_beyond_the_ledgers(1_054);
     partition_beyond_the_ledgers(3_105);
     partition_beyond_the_ledgers(6_042);
+    partition_beyond_the_ledgers(9_166);
 }
 
 #[test]
@@ -474,6 +475,11 @@ fn copy_from_the_log_is_not_intact_once_its_owner_has_gone_on() {
 fn old_copy_is_not_intact_after_the_crash_of_a_draining_node() {
     double_faults(8_060);
     double_faults(8_399);
+}
+
+#[test]
+fn prices_of_the_day_follow_the_corrections_of_a_fork() {
+    partitions(9_338);
 }
 
 #[test]

@@ -59,7 +59,7 @@ impl Ledger {
 
         // Readers must not take the other records for new ones.
         self.lineage = self.next_lineage(former.last.epoch);
-        if origin == RunOrigin::Database {
+        if matches!(origin, RunOrigin::Database | RunOrigin::Rival) {
             // A takeover has found a later save, whose owner may have gone on.
             self.note_branch();
         }
