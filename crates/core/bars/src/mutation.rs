@@ -34,4 +34,6 @@ tickwire_faults::mutations! {
     ForkCountsTwice,
     /// An owner shows its day while it has only the last price of the other side, and not the trades.
     ForkNotAwaited,
+    /// An owner merges the save of another one at once, instead of waiting for its ledger.
+    RivalNotAwaited,
 }

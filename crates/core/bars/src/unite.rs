@@ -45,9 +45,11 @@ fn marked_longer<B: SeriesBar>(marked: &B, longer: &B) -> Option<B> {
     let (few, more) = marked.totals().zip(longer.totals())?;
     let has_more = more.trades > few.trades;
 
-    // A bar that has begun with a gap has no revision for it. A cancellation would be the later change.
-    let is_later = few.accepted.is_known() && more.accepted.is_known() && more.accepted.last > few.accepted.last;
-    let is_only_marked = gap && (!longer.bar().gap || is_later) && revision == longer.bar().revision.saturating_add(1);
+    // A bar that has begun with a gap has no revision for it. A cancellation would lie outside of its period.
+    let (short, long) = (few.accepted, more.accepted);
+    let is_within = short.is_known() && long.is_known() && long.first <= short.first && short.last <= long.last;
+    let covers = is_within && short != long;
+    let is_only_marked = gap && (!longer.bar().gap || covers) && revision == longer.bar().revision.saturating_add(1);
     (has_more && is_only_marked).then(|| longer.with_bar(Bar { gap, revision, ..*longer.bar() }))
 }
 

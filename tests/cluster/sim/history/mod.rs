@@ -289,6 +289,7 @@ fn revision_of_a_mark_does_not_replace_further_trades() {
     run(7_048, Storage::Folders, Hardship::AnyTime);
     run(300_060, Storage::Folders, Hardship::AnyTime);
     run(340_020, Storage::Folders, Hardship::AnyTime);
+    run(10_121, Storage::Folders, Hardship::AnyTime);
 }
 
 #[test]

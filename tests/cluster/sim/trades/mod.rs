@@ -14,7 +14,7 @@ use tickwire_pubsub::Lane;
 use self::{
     clients::Clients,
     commits::silent_keeper,
-    exact::{healing_partition, partitions, single_faults_with_a_database, single_faults_with_folders},
+    exact::{freezes, healing_partition, partitions, single_faults_with_a_database, single_faults_with_folders},
 };
 use crate::{
     any_seed::try_all,
@@ -38,6 +38,7 @@ const FOUND: &[Found<TradeMutation>] = &[
     (TradeMutation::ForkDropped, partitions, 0, "unknown_trade"),
     (TradeMutation::ForkCountsTwice, partitions, 0, "counts twice"),
     (TradeMutation::ForkNotAwaited, healing_partition, 0, "beside the last price"),
+    (TradeMutation::RivalNotAwaited, freezes, 27, "not exact"),
 ];
 
 const NAMES: [&str; 3] = ["a", "b", "c"];

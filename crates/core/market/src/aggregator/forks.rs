@@ -25,7 +25,7 @@ impl Aggregator {
         let key = self.trades.open(&copy.symbol);
         if let Some(&slot) = self.index.get(&copy.symbol) {
             self.enter(slot, key);
-            if self.trades.at(key).ledger.has_rival(&copy.run, origin) {
+            if self.trades.at(key).ledger.has_rival(&copy.run, origin) && !mutated(TradeMutation::RivalNotAwaited) {
                 return self.recovery.rivals.note(copy, now);
             }
             self.recovery.rivals.supersede(&copy);

@@ -263,7 +263,7 @@ fn any_storage(seed: u64) -> Storage {
     if (seed / 24).is_multiple_of(2) { Storage::Folders } else { Storage::Shared }
 }
 
-fn freezes(seed: u64) -> u64 {
+pub(super) fn freezes(seed: u64) -> u64 {
     run(seed, Setup::cluster(seed, any_storage(seed)), 2, async |run| {
         let name = run.any_name();
         run.world.freeze(name, 1_000..20_000).await;
