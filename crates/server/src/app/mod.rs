@@ -138,6 +138,11 @@ impl App {
     /// If the node cannot open its store, if one of its essential tasks failed again and again, or if its last save failed.
     pub async fn run(self) -> Result<(), Failed> {
         let Self { node, addresses, custom_addresses: _, ports, coap_addresses, development_key, root, sources } = self;
+        let reloader = match sources {
+            Some(sources) => Some(Reloader::new(sources, Arc::clone(&node)).await),
+            None => None,
+        };
+
         let stop = node.lifecycle.stop.clone();
         let admin_tasks = root.branch();
         let (public, internal) = ports.into_iter().partition(|port: &Port| port.kind().is_public);
@@ -172,8 +177,8 @@ impl App {
         if has_joined {
             node.enter(Phase::Running).await;
         }
-        if let Some(sources) = sources {
-            node.supervise("reload", &Arc::new(Reloader { sources, node: Arc::clone(&node) }), Reloader::run);
+        if let Some(reloader) = reloader {
+            node.supervise("reload", &reloader, Reloader::run);
         }
         node.lifecycle.health.set_started();
         node.formation.note_start();

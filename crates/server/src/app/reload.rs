@@ -116,8 +116,9 @@ fn merge<'a>(old: &'a [Entry], new: &'a [Entry]) -> Vec<Setting<'a>> {
 /// Reloads the configuration of a running node.
 #[derive(Debug)]
 pub(super) struct Reloader {
-    pub(super) sources: Sources,
-    pub(super) node: Arc<Server>,
+    sources: Sources,
+    node: Arc<Server>,
+    files: Mutex<FileWatch>,
 }
 
 /// New settings that are checked and ready for use.
@@ -135,10 +136,16 @@ struct Changes {
 }
 
 impl Reloader {
+    /// Finds the mounted files. Call it first, because a later edit of the configuration may no longer
+    /// name the files of the keys in force.
+    pub(super) async fn new(sources: Sources, node: Arc<Server>) -> Arc<Self> {
+        let reloader = Arc::new(Self { sources, node, files: Mutex::default() });
+        reloader.blocking(Self::find_files).await;
+        reloader
+    }
+
     /// Handles requests to reload, and changes of mounted files, until the node ends.
     pub(super) async fn run(self: Arc<Self>, cancel: CancellationToken) {
-        let files = Arc::new(Mutex::new(FileWatch::default()));
-        self.blocking(&files, Self::find_files).await;
         if check_rereadable(&self.sources).is_err() {
             tracing::warn!(
                 "the configuration comes from a pipe, so changes of the secret files that it names need a restart"
@@ -147,54 +154,49 @@ impl Reloader {
         let mut ticks = ticks_every(watch::INTERVAL);
         let mut are_sources_valid = true;
         loop {
-            let has_files = !files.lock().is_empty();
+            let has_files = !self.files.lock().is_empty();
             let outcome = tokio::select! {
                 () = cancel.cancelled() => return,
                 () = self.node.lifecycle.stop.reload_requested() => {
                     let log = |error: &_| tracing::error!("cannot reload the configuration; the old one stays in force:\n{error}");
-                    are_sources_valid = self.reload(&files).await.inspect_err(log).is_ok();
+                    are_sources_valid = self.reload().await.inspect_err(log).is_ok();
                     Some(are_sources_valid)
                 }
-                _ = ticks.tick(), if has_files => self.reload_files(&files).await.then_some(true),
+                _ = ticks.tick(), if has_files => self.reload_files().await.then_some(true),
             };
-            gauge!(metrics::RELOAD_OK).set(f64::from(are_sources_valid && !files.lock().has_refused()));
+            gauge!(metrics::RELOAD_OK).set(f64::from(are_sources_valid && !self.files.lock().has_refused()));
             if let Some(is_ok) = outcome {
                 count_reload(is_ok);
             }
         }
     }
 
-    async fn reload(self: &Arc<Self>, files: &Arc<Mutex<FileWatch>>) -> Result<(), ConfigErrors> {
+    async fn reload(self: &Arc<Self>) -> Result<(), ConfigErrors> {
         let _changing = self.node.settings.changing.lock().await;
-        let (prepared, apply_app_table) = self.blocking(files, |reloader, _| reloader.read_sources()).await?;
+        let (prepared, apply_app_table) = self.blocking(|reloader, _| reloader.read_sources()).await?;
         let changes = self.apply(prepared);
         apply_app_table();
         let settings = self.node.settings.load();
         self.node.enter(Phase::Reloading).await;
         self.node.feeds.replace(&settings).await;
         self.node.enter(Phase::Reloaded).await;
-        self.blocking(files, Self::find_files).await;
+        self.blocking(Self::find_files).await;
         report(changes);
         Ok(())
     }
 
     /// Returns whether a file has changed the settings.
-    async fn reload_files(self: &Arc<Self>, files: &Arc<Mutex<FileWatch>>) -> bool {
+    async fn reload_files(self: &Arc<Self>) -> bool {
         let _changing = self.node.settings.changing.lock().await;
-        let Some(prepared) = self.blocking(files, Self::read_files).await else { return false };
+        let Some(prepared) = self.blocking(Self::read_files).await else { return false };
         report(self.apply(prepared));
         true
     }
 
     /// Runs a step that reads files.
-    async fn blocking<T: Send + 'static>(
-        self: &Arc<Self>,
-        files: &Arc<Mutex<FileWatch>>,
-        step: fn(&Self, &mut FileWatch) -> T,
-    ) -> T {
+    async fn blocking<T: Send + 'static>(self: &Arc<Self>, step: fn(&Self, &mut FileWatch) -> T) -> T {
         let reloader = Arc::clone(self);
-        let files = Arc::clone(files);
-        let done = tokio::task::spawn_blocking(move || step(&reloader, &mut files.lock())).await;
+        let done = tokio::task::spawn_blocking(move || step(&reloader, &mut reloader.files.lock())).await;
         done.unwrap_or_else(|crashed| std::panic::resume_unwind(crashed.into_panic()))
     }
 
